@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from h9s._pb import meta_pb2 as h9s_dot_v1_dot_meta__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14h9s/v1/network.proto\x12\x06h9s.v1\x1a\x11h9s/v1/meta.proto\"`\n\x0e\x43lusterNetwork\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12(\n\x04spec\x18\x02 \x01(\x0b\x32\x1a.h9s.v1.ClusterNetworkSpec\"\xa5\x02\n\x12\x43lusterNetworkSpec\x12\x19\n\x08pod_cidr\x18\x01 \x01(\tR\x07podCIDR\x12\x1a\n\x12node_prefix_length\x18\x02 \x01(\x05\x12!\n\x0cservice_cidr\x18\x03 \x01(\tR\x0bserviceCIDR\x12\x13\n\x0b\x64ns_address\x18\x04 \x01(\t\x12\x16\n\x0e\x63luster_domain\x18\x05 \x01(\t\x12\x17\n\x0fnode_port_range\x18\x06 \x01(\t\x12\x1f\n\x17load_balancer_addresses\x18\x07 \x03(\t\x12!\n\x0cupstream_dns\x18\x08 \x03(\tR\x0bupstreamDNS\x12\x11\n\ttransport\x18\t \x01(\t\x12\x18\n\x10trusted_networks\x18\n \x03(\t\"X\n\nAllocation\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12$\n\x04spec\x18\x02 \x01(\x0b\x32\x16.h9s.v1.AllocationSpec\"G\n\x0e\x41llocationSpec\x12\r\n\x05value\x18\x01 \x01(\t\x12&\n\x05owner\x18\x02 \x01(\x0b\x32\x17.h9s.v1.ObjectReference\"D\n\x0bProxyReport\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x18\n\x10\x61pplied_revision\x18\x02 \x01(\x03\x12\r\n\x05\x66\x61ult\x18\x03 \x01(\t\"\x15\n\x13ProxyReportResponse\"E\n\x16\x41waitWithdrawalRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03pod\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\t\";\n\x17\x41waitWithdrawalResponse\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0e\n\x06lag_ms\x18\x02 \x01(\x03\x32\x9b\x01\n\x07Proxies\x12<\n\x06Report\x12\x13.h9s.v1.ProxyReport\x1a\x1b.h9s.v1.ProxyReportResponse(\x01\x12R\n\x0f\x41waitWithdrawal\x12\x1e.h9s.v1.AwaitWithdrawalRequest\x1a\x1f.h9s.v1.AwaitWithdrawalResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14h9s/v1/network.proto\x12\x06h9s.v1\x1a\x11h9s/v1/meta.proto\"`\n\x0e\x43lusterNetwork\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12(\n\x04spec\x18\x02 \x01(\x0b\x32\x1a.h9s.v1.ClusterNetworkSpec\"\xa5\x02\n\x12\x43lusterNetworkSpec\x12\x19\n\x08pod_cidr\x18\x01 \x01(\tR\x07podCIDR\x12\x1a\n\x12node_prefix_length\x18\x02 \x01(\x05\x12!\n\x0cservice_cidr\x18\x03 \x01(\tR\x0bserviceCIDR\x12\x13\n\x0b\x64ns_address\x18\x04 \x01(\t\x12\x16\n\x0e\x63luster_domain\x18\x05 \x01(\t\x12\x17\n\x0fnode_port_range\x18\x06 \x01(\t\x12\x1f\n\x17load_balancer_addresses\x18\x07 \x03(\t\x12!\n\x0cupstream_dns\x18\x08 \x03(\tR\x0bupstreamDNS\x12\x11\n\ttransport\x18\t \x01(\t\x12\x18\n\x10trusted_networks\x18\n \x03(\t\"X\n\nAllocation\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12$\n\x04spec\x18\x02 \x01(\x0b\x32\x16.h9s.v1.AllocationSpec\"G\n\x0e\x41llocationSpec\x12\r\n\x05value\x18\x01 \x01(\t\x12&\n\x05owner\x18\x02 \x01(\x0b\x32\x17.h9s.v1.ObjectReference\"^\n\x0bProxyReport\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x18\n\x10\x61pplied_revision\x18\x02 \x01(\x03\x12\r\n\x05\x66\x61ult\x18\x03 \x01(\t\x12\x18\n\x10ignores_policies\x18\x04 \x01(\x08\"\x15\n\x13ProxyReportResponse\"E\n\x16\x41waitWithdrawalRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03pod\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\t\";\n\x17\x41waitWithdrawalResponse\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0e\n\x06lag_ms\x18\x02 \x01(\x03\x32\x9b\x01\n\x07Proxies\x12<\n\x06Report\x12\x13.h9s.v1.ProxyReport\x1a\x1b.h9s.v1.ProxyReportResponse(\x01\x12R\n\x0f\x41waitWithdrawal\x12\x1e.h9s.v1.AwaitWithdrawalRequest\x1a\x1f.h9s.v1.AwaitWithdrawalResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -41,13 +41,13 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ALLOCATIONSPEC']._serialized_start=535
   _globals['_ALLOCATIONSPEC']._serialized_end=606
   _globals['_PROXYREPORT']._serialized_start=608
-  _globals['_PROXYREPORT']._serialized_end=676
-  _globals['_PROXYREPORTRESPONSE']._serialized_start=678
-  _globals['_PROXYREPORTRESPONSE']._serialized_end=699
-  _globals['_AWAITWITHDRAWALREQUEST']._serialized_start=701
-  _globals['_AWAITWITHDRAWALREQUEST']._serialized_end=770
-  _globals['_AWAITWITHDRAWALRESPONSE']._serialized_start=772
-  _globals['_AWAITWITHDRAWALRESPONSE']._serialized_end=831
-  _globals['_PROXIES']._serialized_start=834
-  _globals['_PROXIES']._serialized_end=989
+  _globals['_PROXYREPORT']._serialized_end=702
+  _globals['_PROXYREPORTRESPONSE']._serialized_start=704
+  _globals['_PROXYREPORTRESPONSE']._serialized_end=725
+  _globals['_AWAITWITHDRAWALREQUEST']._serialized_start=727
+  _globals['_AWAITWITHDRAWALREQUEST']._serialized_end=796
+  _globals['_AWAITWITHDRAWALRESPONSE']._serialized_start=798
+  _globals['_AWAITWITHDRAWALRESPONSE']._serialized_end=857
+  _globals['_PROXIES']._serialized_start=860
+  _globals['_PROXIES']._serialized_end=1015
 # @@protoc_insertion_point(module_scope)

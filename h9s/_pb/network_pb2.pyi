@@ -172,22 +172,26 @@ class ProxyReport(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     APPLIED_REVISION_FIELD_NUMBER: _builtins.int
     FAULT_FIELD_NUMBER: _builtins.int
+    IGNORES_POLICIES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Distinguishes proxies: the node's name, or several's, and what it is."""
     applied_revision: _builtins.int
     """The revision up to which all changes of EndpointSlices are in effect."""
     fault: _builtins.str
     """Why it does not serve as it should, and what to do; empty if it does."""
+    ignores_policies: _builtins.bool
+    """It forwards in userspace, and so enforces no NetworkPolicies. Versions up to 0.4.0 never say so."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         applied_revision: _builtins.int = ...,
         fault: _builtins.str = ...,
+        ignores_policies: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_revision", b"applied_revision", "fault", b"fault", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_revision", b"applied_revision", "fault", b"fault", "ignores_policies", b"ignores_policies", "name", b"name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -15,6 +15,7 @@ from h9s.clock import Clock
 from h9s.proxy import metrics
 from h9s.proxy.backend import Backend, BackendError
 from h9s.proxy.health_checks import HealthChecks
+from h9s.proxy.policy.enforcement import ENFORCING_MODE
 from h9s.proxy.service_rules import Changes, Machine, ServiceKey
 from h9s.proxy.state import ProxyState
 
@@ -106,6 +107,7 @@ class Proxy:
         changes = self._state.take_changes()
         backend = await self._open_backend(changes.machine or Machine())
         logger.info("forwarding services with %s", backend.mode)
+        self._reporter.set_ignores_policies(backend.mode != ENFORCING_MODE)
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(backend.run(), name="backend")

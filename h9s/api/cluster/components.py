@@ -25,6 +25,8 @@ RUNTIME_READY = "ContainerRuntimeReady"
 RUNTIME_UNAVAILABLE = "ContainerRuntimeUnavailable"
 #: The node condition that tells whether its howbe-proxy reports. Missing if none has ever reported.
 SERVICE_PROXY_READY = "ServiceProxyReady"
+#: Its reason while the proxy works, but in userspace, where it cannot enforce NetworkPolicies.
+POLICIES_NOT_ENFORCED = "PoliciesNotEnforced"
 #: The condition for a node's howbe-ingress. It is missing if none has ever reported.
 INGRESS_CONTROLLER_READY = "IngressControllerReady"
 

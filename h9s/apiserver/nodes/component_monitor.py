@@ -12,7 +12,12 @@ from typing import NamedTuple
 
 from h9s._pb import api_pb2, core_pb2, meta_pb2
 from h9s.api import conditions
-from h9s.api.cluster.components import INGRESS_CONTROLLER_READY, READY, SERVICE_PROXY_READY
+from h9s.api.cluster.components import (
+    INGRESS_CONTROLLER_READY,
+    POLICIES_NOT_ENFORCED,
+    READY,
+    SERVICE_PROXY_READY,
+)
 from h9s.api.ingress.ingress_ports import has_given_up_ports
 from h9s.api.objects import collection_prefix, to_any
 from h9s.apiserver.commit.committer import Committer
@@ -31,6 +36,7 @@ logger = logging.getLogger(__name__)
 GRACE_SECONDS = 10.0
 _INTERVAL_SECONDS = 1.0
 _PREFIX = collection_prefix(NODE)
+_IGNORES_POLICIES = "howbe-proxy reports, but it works in userspace and enforces no network policies"
 
 
 class _Component(NamedTuple):
@@ -55,28 +61,39 @@ class _Report(NamedTuple):
 
     time: float
     problem: str
+    ignores_policies: bool
+
+
+class _State(NamedTuple):
+    """What a component's condition says now. All is "" if the node has none."""
+
+    status: str = ""
+    reason: str = ""
+    message: str = ""
 
 
 class _Node(NamedTuple):
-    """A stored Node. `states` has the status and message of each component's condition, if there is one."""
+    """A stored Node. `states` has the state of each component's condition, if there is one."""
 
     found: KeyValue
     name: str
     is_ready: bool
-    states: Mapping[str, tuple[str, str]]
+    states: Mapping[str, _State]
     #: Whether the node still has the condition of a howbe-ingress that was turned off.
     has_leftover: bool
 
 
 def _read(found: KeyValue) -> _Node:
     node = core_pb2.Node.FromString(found.value)
-    status = {one.type: (one.status, one.message) for one in node.status.conditions}
+    status = {one.type: _State(one.status, one.reason, one.message) for one in node.status.conditions}
     states = {
         name: status[component.condition]
         for name, component in _COMPONENTS.items()
         if component.condition in status
     }
-    has_leftover = has_given_up_ports(node) and status.get(INGRESS_CONTROLLER_READY, ("", ""))[0] == "Unknown"
+    has_leftover = (
+        has_given_up_ports(node) and status.get(INGRESS_CONTROLLER_READY, _State()).status == "Unknown"
+    )
     is_ready = conditions.is_true(node.status.conditions, READY)
     return _Node(found, node.metadata.name, is_ready, states, has_leftover)
 
@@ -89,25 +106,28 @@ def _without_ingress(found: KeyValue) -> api_pb2.Operation:
 
 
 def changed_conditions(
-    states: Mapping[str, tuple[str, str]], reported: Mapping[str, _Report], *, now: float, fresh: bool
+    states: Mapping[str, _State], reported: Mapping[str, _Report], *, now: float, fresh: bool
 ) -> list[meta_pb2.Condition]:
     """Return the conditions of a node that change. This does no I/O.
 
-    `states` has the status and message of each component's condition, and `reported` its last report. With
+    `states` has the state of each component's condition, and `reported` its last report. With
     `fresh`, the leader is new, so a missing report means nothing yet.
     """
     changes = []
     for name, component in _COMPONENTS.items():
-        status, message = states.get(name, ("", ""))
+        status, reason, message = states.get(name, _State())
+        says_unenforced = reason == POLICIES_NOT_ENFORCED
         report = reported.get(name)
         if report is not None and now - report.time < GRACE_SECONDS:
             if report.problem and (status, message) != ("False", report.problem):
                 condition = meta_pb2.Condition(type=component.condition, status="False")
                 condition.reason, condition.message = "ComponentFails", report.problem
                 changes.append(condition)
-            elif not report.problem and status != "True":
+            elif not report.problem and (status != "True" or says_unenforced != report.ignores_policies):
                 condition = meta_pb2.Condition(type=component.condition, status="True")
                 condition.reason, condition.message = "ComponentReports", f"{name} reports"
+                if report.ignores_policies:
+                    condition.reason, condition.message = POLICIES_NOT_ENFORCED, _IGNORES_POLICIES
                 changes.append(condition)
         elif status in ("True", "False") and not fresh:
             condition = meta_pb2.Condition(
@@ -172,8 +192,9 @@ class ComponentMonitor:
         its nodes, as in "howbe-proxy/n1,n2"."""
         for name, problem in problems.items():
             component, _, nodes = name.partition("/")
+            report = _Report(now, problem, self._proxies.ignores_policies(name))
             for node in nodes.split(","):
-                self._reported.setdefault(node, {})[component] = _Report(now, problem)
+                self._reported.setdefault(node, {})[component] = report
         # Reports compare by their time first, so `max` gives the latest report of a node.
         silent = [
             node

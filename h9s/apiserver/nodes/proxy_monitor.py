@@ -39,6 +39,7 @@ class ProxyMonitor:
         self._clock = clock
         self._withdrawals = EndpointWithdrawals(silence_seconds=silence_seconds)
         self._others = OtherProxies()
+        self._ignoring_policies: set[str] = set()
         #: The revision up to which it has read the slices.
         self._revision = 0
         #: The waiting callers, each with the uid of its pod.
@@ -76,11 +77,17 @@ class ProxyMonitor:
         """Raise NotLeaderError unless this replica is the leader."""
         self._set_leadership(require_leading(self._store.leadership()))
 
-    def report(self, name: str, applied_revision: int, problem: str = "") -> None:
+    def report(
+        self, name: str, applied_revision: int, problem: str = "", *, ignores_policies: bool = False
+    ) -> None:
         """Record that a proxy has applied all slices up to a revision. Raises NotLeaderError."""
         self.require_leader()
         now = self._clock.monotonic()
         self._withdrawals.report(name, applied_revision, now=now, problem=problem)
+        if ignores_policies:
+            self._ignoring_policies.add(name)
+        else:
+            self._ignoring_policies.discard(name)
         metrics.PROXIES.set(len(self.active_proxies()))
         self._answer_waiters()
 
@@ -100,6 +107,10 @@ class ProxyMonitor:
     def problems(self) -> Mapping[str, str]:
         """Return what is wrong with each active proxy, as it says itself; "" if nothing."""
         return {name: self._withdrawals.problem(name) for name in self.active_proxies()}
+
+    def ignores_policies(self, name: str) -> bool:
+        """Return whether the proxy's last report says that it enforces no NetworkPolicies."""
+        return name in self._ignoring_policies
 
     async def wait_until_withdrawn(self, uid: str) -> int:
         """Wait until no proxy sends traffic to the pod. Return the revision since which the pod is not ready,

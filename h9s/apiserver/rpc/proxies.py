@@ -31,7 +31,9 @@ class ProxiesService(Service, network_pb2_grpc.ProxiesServicer):
         async for report in requests:
             if not report.name:
                 raise InvalidError("a report needs the name of the proxy")
-            self.monitor.report(report.name, report.applied_revision, report.fault)
+            self.monitor.report(
+                report.name, report.applied_revision, report.fault, ignores_policies=report.ignores_policies
+            )
         return network_pb2.ProxyReportResponse()
 
     @grpc_method

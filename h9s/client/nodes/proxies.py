@@ -100,6 +100,10 @@ class ProxyReporter:
         does."""
         self._report.fault = problem
 
+    def set_ignores_policies(self, ignores: bool) -> None:
+        """Report whether the proxy leaves NetworkPolicies unenforced, for the condition of its node."""
+        self._report.ignores_policies = ignores
+
     async def run(self) -> NoReturn:
         """Run until cancelled, however long the apiservers are unavailable. Raises errors that a retry would
         not fix."""

@@ -27,7 +27,7 @@ from h9s._pb.updates_pb2 import RehearsalStatus, StackUpdate
 from h9s.api import conditions
 from h9s.api.access.confinement import CONFINED, is_confined
 from h9s.api.backups.backups import GUARD_MACHINE
-from h9s.api.cluster.components import SERVICE_PROXY_READY
+from h9s.api.cluster.components import POLICIES_NOT_ENFORCED, SERVICE_PROXY_READY
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import controller_of, new_controller_ref
 from h9s.api.stacks import rehearsals, updates
@@ -108,6 +108,8 @@ def _node_problem(observed: ObservedRehearsal) -> str:
         # Only a node with the cluster's pod network has the condition NetworkUnavailable.
         elif proxy is None or conditions.get(reported, "NetworkUnavailable") is None:
             return f"node {name} does not enforce network policies, so nothing would isolate it"
+        elif proxy.reason == POLICIES_NOT_ENFORCED:
+            return f"the proxy of node {name} works in userspace, so nothing would isolate it"
         elif proxy.status != "True":
             return f"the proxy of node {name} does not work, so nothing would isolate it"
     return ""

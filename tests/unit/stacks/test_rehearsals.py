@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from h9s._pb.apps_pb2 import Deployment
@@ -10,10 +12,10 @@ from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.services_pb2 import Service
-from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.images import image_pins
 from h9s.api.managed_fields.steps import Action, Step
-from h9s.api.stacks.stack_labels import DEPENDS_ON, STACK_LABEL
+from h9s.api.stacks.stack_labels import DEPENDS_ON, SERVICE_LABEL, STACK_LABEL
 from h9s.api.volumes import host_folders, storage
 from h9s.compose import convert
 from h9s.stacks.members import Stack, service_of
@@ -21,7 +23,14 @@ from h9s.stacks.updating.refusals import UpdateRefusedError
 from h9s.stacks.updating.rehearsal import objects
 from h9s.stacks.updating.rehearsal.obstacles import obstacle_of
 from h9s.stacks.updating.rehearsal.services import describe, workloads_to_start
-from h9s.stacks.updating.rehearsal.verdict import Failure, Judge, Limits, ObservedService, Passed
+from h9s.stacks.updating.rehearsal.verdict import (
+    Failure,
+    Judge,
+    Limits,
+    ObservedService,
+    Passed,
+    seconds_to_settle,
+)
 from h9s.stacks.updating.rehearsal.volumes import RehearsalVolumes
 from h9s.stacks.updating.update import Update
 from tests.builders.metadata import meta
@@ -194,6 +203,17 @@ class TestVolumes:
         assert volume.HasField("empty_dir") or volume.persistent_volume_claim.claim_name in volumes.empty
         assert len(volumes.excluded) == 1
 
+    def test_a_pull_mounts_a_share_that_is_only_read_as_a_deploy_does(self):
+        top = "volumes: {data: {driver_opts: {type: nfs, o: addr=192.0.2.1, device: ':/export'}}}"
+        deploy = update_of(top, web="volumes: ['data:/data:ro']")
+        pull = replace(
+            deploy, steps=[it for it in deploy.steps if not isinstance(it.message, PersistentVolume)]
+        )
+        claims, shares = of_kind(deploy, PersistentVolumeClaim), of_kind(deploy, PersistentVolume)
+        volumes = RehearsalVolumes(pull, services_of(pull), claims, shares)
+        (volume,) = volumes.specs["web"].volumes
+        assert (volumes.copied, volume.nfs.path, volume.nfs.read_only) == ({}, "/export", True)
+
 
 def pod_in(state, crashes=0):
     made = pod("p", NAMESPACE, node="n1", phase="Running", ready=state == "ready", uid="u")
@@ -268,6 +288,25 @@ class TestVerdict:
         rehearsal = Rehearsal(once="restart: 'no'")
         assert [rehearsal.at(now, once="ready") for now in (1, 100, 601)] == [None] * 3
         assert "still running" in rehearsal.at(620, once="ready").remarks[-1]
+
+    @pytest.mark.parametrize("is_serving", [True, False])
+    def test_an_exit_with_code_0_fails_only_a_service_that_is_serving_now(self, is_serving):
+        real = pod_in("ready")
+        real.metadata.labels[SERVICE_LABEL] = "web"
+        (service,) = services_of(replace(update_of(web=""), pods=[real] if is_serving else []))
+        workload, ended = Deployment(), pod("p", NAMESPACE, node="n1", phase="Succeeded")
+        workload.status.conditions.add(type="Ended", status="True").details.ended_pods.append("p")
+        outcome = Judge(Limits(600, 1200), 0).judge([ObservedService(service, workload, [ended])], 1)
+        assert isinstance(outcome, Failure if is_serving else Passed)
+        if isinstance(outcome, Failure):
+            assert (outcome.is_final, outcome.pod) == (True, "p")
+
+    def test_a_database_without_a_health_check_gets_a_longer_head_start(self):
+        (service,) = services_of(update_of(db=""))
+        observed = ObservedService(service, Deployment(), [pod_in("ready")])
+        assert seconds_to_settle([observed]) == 15
+        observed.pods[0].spec.containers[0].readiness_probe.tcp_socket.SetInParent()
+        assert seconds_to_settle([observed]) == 3
 
     def test_a_service_that_stays_unhealthy_fails(self):
         failure = Rehearsal(web="").at(601, web="unready")

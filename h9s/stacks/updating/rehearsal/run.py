@@ -12,11 +12,11 @@ from h9s._pb.api_pb2 import LogsRequest
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.config_pb2 import ConfigMap, Secret
-from h9s._pb.core_pb2 import Event, Pod
+from h9s._pb.core_pb2 import Pod
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.services_pb2 import Service
 from h9s._pb.updates_pb2 import RehearsalStatus
-from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
 from h9s.api.stacks import rehearsals
 from h9s.api.stacks.updates import REHEARSAL
@@ -28,13 +28,21 @@ from h9s.concurrency.bounded import gather_bounded
 from h9s.concurrency.time_limit import time_limit
 from h9s.diagnosis.verdict import listed
 from h9s.errors import ForbiddenError, H9sError, NotFoundError, RefusedError
-from h9s.stacks.members import Stack, Workload, service_of
+from h9s.stacks.members import Stack, Workload, service_of, stack_of
 from h9s.stacks.updating.refusals import UpdateRefusedError
 from h9s.stacks.updating.rehearsal import objects
 from h9s.stacks.updating.rehearsal.obstacles import obstacle_of
 from h9s.stacks.updating.rehearsal.request import RehearsalRequest
 from h9s.stacks.updating.rehearsal.services import RehearsedService, describe, workloads_to_start
-from h9s.stacks.updating.rehearsal.verdict import Failure, Judge, Limits, ObservedService, Passed, observe
+from h9s.stacks.updating.rehearsal.verdict import (
+    Failure,
+    Judge,
+    Limits,
+    ObservedService,
+    Passed,
+    observe,
+    seconds_to_settle,
+)
 from h9s.stacks.updating.rehearsal.volumes import HOW_TO_EXCLUDE, RehearsalVolumes
 from h9s.stacks.updating.update import Update
 
@@ -49,12 +57,10 @@ _POLL_SECONDS = 1.0
 _DEFAULT_SECONDS = 600.0
 #: The run of a sync may take an hour. These three limits keep a rehearsal within that.
 _COPY_SECONDS, _MAX_SYNC_SECONDS, _TASK_SECONDS = 900.0, 900.0, 1200.0
-#: The unchanged services start first. They get this long to come up, and must then stay up for a moment.
-_HEAD_START_SECONDS, _SETTLE_SECONDS = 60.0, 3.0
+#: The unchanged services start first. They get this long to come up.
+_HEAD_START_SECONDS = 60.0
 _CLEAN_UP_SECONDS = 60.0
 _LOG_LINES, _LOG_BYTES, _LOG_SECONDS = 10, 2000, 5.0
-#: The reason of the event by which a proxy says that it ignores a NetworkPolicy.
-_NOT_ENFORCED = "NotEnforced"
 
 
 class RehearsalFailedError(UpdateRefusedError):
@@ -91,9 +97,8 @@ async def _rehearse(client: Client, update: Update, reporter: Reporter, fill: Fi
     secrets = {each.metadata.name: each for each in configuration if isinstance(each, Secret)}
     services = describe(workloads, update, secrets)
     _require_no_obstacle(stack, services)
-    volumes = RehearsalVolumes(
-        update, services, (await client.list(PersistentVolumeClaim, stack.namespace)).items
-    )
+    claims = (await client.list(PersistentVolumeClaim, stack.namespace)).items
+    volumes = RehearsalVolumes(update, services, claims, await _read_shares(client, update, claims))
     await _use_running_images(client, update, services, volumes)
 
     request = RehearsalRequest(client, update, volumes.copied)
@@ -147,6 +152,21 @@ async def _read_configuration(
     return found
 
 
+async def _read_shares(
+    client: Client, update: Update, claims: Sequence[PersistentVolumeClaim]
+) -> list[PersistentVolume]:
+    """Return the stored volumes of the stack's NFS shares. A deploy has them among its objects, but a pull
+    does not."""
+    found = []
+    for claim in claims:
+        # Of a stack's claims, only those of shares are bound without a class.
+        is_share = claim.spec.volume_name and not claim.spec.storage_class_name
+        if is_share and stack_of(claim) == update.stack.name:
+            with suppress(ForbiddenError, NotFoundError):
+                found.append(await client.get(PersistentVolume, claim.spec.volume_name, ""))
+    return found
+
+
 async def _use_running_images(
     client: Client, update: Update, services: Sequence[RehearsedService], volumes: RehearsalVolumes
 ) -> None:
@@ -191,7 +211,6 @@ class _Run:
         await self._create(supporting)
         if fill is not None:
             await fill(namespace, [*workloads, *supporting])
-        await self._require_isolation()
 
         renewed = {each.name for each in self.services if each.is_renewed}
         early = {each.name for each in self.services if renewed.isdisjoint({each.name, *each.needs})}
@@ -257,13 +276,6 @@ class _Run:
             f"{name} could not be copied: {status.message}. If that stays so, {HOW_TO_EXCLUDE}"
         )
 
-    async def _require_isolation(self) -> None:
-        """Raise RefusedError if a proxy says that it ignores the policy, which its node does not show."""
-        with suppress(ForbiddenError):
-            for event in (await self.client.list(Event, self.request.namespace)).items:
-                if event.reason == _NOT_ENFORCED:
-                    raise RefusedError(f"nothing would isolate it: {event.message}")
-
     async def _create(self, new: Sequence[ApiObject]) -> None:
         if new:
             await self.client.commit([operations.create(each) for each in new])
@@ -277,7 +289,7 @@ class _Run:
             if any(each.crashes for each in observed):
                 return
             if all(each.is_up for each in observed):
-                await asyncio.sleep(_SETTLE_SECONDS)
+                await asyncio.sleep(seconds_to_settle(observed))
                 return
             await asyncio.sleep(_POLL_SECONDS)
 
@@ -300,7 +312,6 @@ class _Run:
         found = (await client.list(Pod, namespace)).items
         # The status is read last, so that no verdict comes from a rehearsal that the cluster has given up.
         await self._status()
-        await self._require_isolation()
         return observe(self.services, workloads, found)
 
     async def _refusal(self, failure: Failure) -> UpdateRefusedError:

@@ -55,6 +55,8 @@ class RehearsedService:
     outside_hosts: Sequence[NamedHost] = ()
     #: Whether it is a Job that has to complete. A one-off service that runs as a server does not.
     is_task: bool = False
+    #: Whether it is no Job, and has a ready pod in the real stack. Such a service is not expected to end.
+    is_serving: bool = False
 
     @property
     def name(self) -> str:
@@ -100,6 +102,7 @@ def describe(
             _all_needs(service_of(each), direct),
             outside[service_of(each)],
             _is_task(each, update),
+            _is_serving(each, update),
         )
         for each in workloads
     ]
@@ -118,6 +121,11 @@ def is_one_off(workload: Workload) -> bool:
 def _is_task(workload: Workload, update: Update) -> bool:
     runs_now = any(service_of(pod) == service_of(workload) and pods.is_active(pod) for pod in update.pods)
     return isinstance(workload, Job) and not (is_one_off(workload) and runs_now)
+
+
+def _is_serving(workload: Workload, update: Update) -> bool:
+    own = (pod for pod in update.pods if service_of(pod) == service_of(workload))
+    return not isinstance(workload, Job) and any(pods.is_active(pod) and pods.is_ready(pod) for pod in own)
 
 
 def _is_renewed(workload: Workload, update: Update) -> bool:

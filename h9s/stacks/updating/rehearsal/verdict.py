@@ -1,8 +1,9 @@
 """Judges a rehearsal by its workloads and pods. Pure.
 
 It has *passed* when all tasks have completed, and all other services have been up for `STEADY_SECONDS`
-without a crash. It has *failed* if a Job fails, if a service keeps crashing, or if the time is up. If the
-cluster is the cause, because a pod was taken away or could not start, it is *disturbed* and has no verdict.
+without a crash. It has *failed* if a Job fails, if a service keeps crashing or ends for good, or if the time
+is up. If the cluster is the cause, because a pod was taken away or could not start, it is *disturbed* and has
+no verdict.
 
 The words here come only from exit codes and states. A message of a container could quote a password.
 """
@@ -25,6 +26,7 @@ from h9s.stacks.updating.rehearsal.services import RehearsedService, containers_
 from h9s.syntax.durations import human_duration
 
 STEADY_SECONDS = 15.0
+_SETTLE_SECONDS = 3.0
 #: So many crashes are a failure. Those that happen while a needed service is still starting do not count.
 _MAX_CRASHES = 3
 #: How long a pod may find no node, or be refused, before the rehearsal is given up.
@@ -136,6 +138,12 @@ def observe(
     ]
 
 
+def seconds_to_settle(up: Sequence[ObservedService]) -> float:
+    """Return how long to wait before starting the services that need these. One without a health check counts
+    as up at once, although a database first has to recover its copied files."""
+    return STEADY_SECONDS if _without_health_check(up) else _SETTLE_SECONDS
+
+
 class Judge:
     """Follows a rehearsal from the time `now`, when all its workloads exist. Times are monotonic seconds."""
 
@@ -156,7 +164,7 @@ class Judge:
     def judge(self, observed: Sequence[ObservedService], now: float) -> Passed | Failure | None:
         """Return the outcome, or None if the rehearsal must go on."""
         self._count_time(observed, now)
-        if failure := self._disturbance(observed, now) or self._early_failure(observed):
+        if failure := self._disturbance(observed, now) or self._early_failure(observed) or _ended(observed):
             return failure
         is_late = self._service_seconds > self._limits.services or self._task_seconds > self._limits.tasks
         # A one-off service that has not ended by now is taken for a server.
@@ -234,6 +242,18 @@ class Judge:
         return Failure(late.name, f"its pod has not started within {waited}{reason}", is_final=False)
 
 
+def _ended(observed: Sequence[ObservedService]) -> Failure | None:
+    """Return the failure of a server that has exited with code 0. Without `restart`, it stays down then."""
+    for each in observed:
+        if each.service.is_serving and each.has_completed:
+            cause = "it exited with code 0, although it keeps running in the real stack"
+            if not each.pods:
+                return Failure(each.name, cause)
+            pod = each.pods[0]
+            return Failure(each.name, cause, True, pod.metadata.name, pod.spec.containers[0].name)
+    return None
+
+
 def _may_be_server(observed: ObservedService) -> bool:
     return is_one_off(observed.service.workload) and observed.runs
 
@@ -292,7 +312,7 @@ def _crash_failure(observed: ObservedService) -> Failure:
 def _remarks(observed: Sequence[ObservedService]) -> list[str]:
     running = [each for each in observed if not each.has_completed]
     remarks = []
-    if unchecked := [each.name for each in running if not any(map(_has_health_check, each.pods))]:
+    if unchecked := _without_health_check(observed):
         remarks.append(
             f"without a health check, the rehearsal only saw these run for {STEADY_SECONDS:.0f} s without"
             f" exiting: {listed(unchecked, limit=20)}"
@@ -302,6 +322,11 @@ def _remarks(observed: Sequence[ObservedService]) -> list[str]:
             f"these were still running at the end of the rehearsal: {listed(unfinished, limit=20)}"
         )
     return remarks
+
+
+def _without_health_check(observed: Sequence[ObservedService]) -> list[str]:
+    running = (each for each in observed if not each.has_completed)
+    return [each.name for each in running if not any(map(_has_health_check, each.pods))]
 
 
 def _has_health_check(pod: Pod) -> bool:

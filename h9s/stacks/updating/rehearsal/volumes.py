@@ -32,9 +32,14 @@ class RehearsalVolumes:
     """The volumes of one rehearsal. Raises UpdateRefusedError if one cannot be copied and is not excluded."""
 
     def __init__(
-        self, update: Update, services: Sequence[RehearsedService], claims: Sequence[PersistentVolumeClaim]
+        self,
+        update: Update,
+        services: Sequence[RehearsedService],
+        claims: Sequence[PersistentVolumeClaim],
+        shares: Sequence[PersistentVolume] = (),
     ) -> None:
-        """Decide on the volumes of these services. `claims` are all that the namespace has now."""
+        """Decide on the volumes of these services. `claims` are all that the namespace has now, and `shares`
+        the stored volumes of the stack's NFS shares."""
         self._update = update
         self._existing = {each.metadata.name: each for each in claims}
         after = update.members_after
@@ -42,7 +47,7 @@ class RehearsalVolumes:
         self._claims = planned | self._existing
         self._exports = {
             each.metadata.name: each.spec.nfs
-            for each in after
+            for each in (*shares, *after)
             if isinstance(each, PersistentVolume) and each.spec.HasField("nfs")
         }
         self._written_paths = {

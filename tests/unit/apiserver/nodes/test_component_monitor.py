@@ -24,6 +24,7 @@ class Machine:
         self.proxies = ProxyMonitor(cluster.store, clock=cluster.clock)
         self.reporting = set()
         self.problems = {}
+        self.in_userspace = set()
         self.monitor = ComponentMonitor(
             cluster.store, proxies=self.proxies, committer=cluster.committer, clock=cluster.clock
         )
@@ -31,7 +32,9 @@ class Machine:
     async def report(self):
         while True:
             for name in self.reporting:
-                self.proxies.report(name, 1, self.problems.get(name, ""))
+                self.proxies.report(
+                    name, 1, self.problems.get(name, ""), ignores_policies=name in self.in_userspace
+                )
             await asyncio.sleep(0.5)
 
     def condition(self, name, type_):
@@ -147,3 +150,13 @@ async def test_the_condition_goes_when_the_ingress_is_turned_off_but_not_when_it
     machine.reporting, machine.problems = {"howbe-ingress/n1"}, {"howbe-ingress/n1": "a proxy has port 80"}
     await asyncio.sleep(20)
     assert machine.status("n1", INGRESS) == "False"
+
+
+@monitored
+async def test_a_proxy_in_userspace_is_ready_but_says_that_it_enforces_no_policies(machine):
+    machine.reporting = {"howbe-proxy/n1"}
+    usual, unenforced = "ComponentReports", "PoliciesNotEnforced"
+    for in_userspace, reason in ((set(), usual), ({"howbe-proxy/n1"}, unenforced), (set(), usual)):
+        machine.in_userspace = in_userspace
+        await asyncio.sleep(3)
+        assert (machine.status("n1"), machine.condition("n1", PROXY).reason) == ("True", reason)

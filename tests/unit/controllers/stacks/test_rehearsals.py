@@ -73,6 +73,15 @@ def test_it_is_refused_if_a_node_cannot_isolate_it(other, words):
     assert words in update.status.rehearsal.message
 
 
+def test_it_is_refused_before_anything_is_made_if_a_proxy_works_in_userspace():
+    observed = asked()
+    (proxy,) = (each for each in observed.nodes[0].status.conditions if each.type == "ServiceProxyReady")
+    proxy.reason = "PoliciesNotEnforced"
+    (update,) = written(observed)
+    assert update.status.rehearsal.phase == "Failed"
+    assert "userspace" in update.status.rehearsal.message
+
+
 def test_a_lost_node_ends_it_only_if_it_has_a_pod_there():
     observed = replace(copying(), nodes=[*asked().nodes, node("n2", ready="Unknown")])
     assert written(observed) == []
