@@ -133,6 +133,10 @@ class ApiRequest:
     duplicate_fields: tuple[str, ...] = ()
     #: A short body may stand for megabytes: it has YAML aliases, or is a JSON patch that copies.
     body_may_expand: bool = False
+    #: The time limit of the request, if it has one.
+    time_limit: asyncio.Timeout | None = None
+    #: What to tell the client when that limit is reached. A handler sets it if the request may be repeated.
+    timeout_advice: str = ""
     _body: bytes | None = None
 
     @property
@@ -150,6 +154,11 @@ class ApiRequest:
     def content_type(self) -> str:
         """The media type of the body."""
         return self.http.headers.get("Content-Type", "").partition(";")[0].strip().lower() or JSON
+
+    def lift_time_limit(self) -> None:
+        """Let the request take as long as its client stays."""
+        if self.time_limit is not None:
+            self.time_limit.reschedule(None)
 
     def flag(self, name: str) -> bool:
         """Return a boolean parameter. As in Kubernetes, every value but `false` and `0` is true."""

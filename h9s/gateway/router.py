@@ -36,7 +36,7 @@ from h9s.gateway.origins import require_same_origin
 from h9s.gateway.own_api.raft import checks_user_itself
 from h9s.gateway.request import ApiRequest, ResourcePath, custom_resource_in, parse_path
 from h9s.gateway.responses import add_warnings
-from h9s.gateway.status import StatusError, bad_request, status_of, status_response, unknown_path
+from h9s.gateway.status import StatusError, bad_request, status_of, status_response, timed_out, unknown_path
 from h9s.gateway.web import Page, is_for_page
 from h9s.pki import Identity
 from h9s.programs.worker_processes import WorkerProcesses
@@ -187,10 +187,13 @@ class Router:
             return await handler(request)
         seconds = _timeout(request.query.get("timeout", ""))
         try:
-            async with time_limit(seconds):
+            async with time_limit(seconds) as request.time_limit:
                 return await handler(request)
         except TimeoutError:
-            raise StatusError(504, "Timeout", f"the request did not complete within {seconds:g} s") from None
+            message = f"the request did not complete within {seconds:g} s"
+            if request.timeout_advice:
+                raise timed_out(f"{message}. {request.timeout_advice}") from None
+            raise StatusError(504, "Timeout", message) from None
 
 
 def _first_segment(http: web.BaseRequest) -> str:

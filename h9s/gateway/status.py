@@ -88,6 +88,11 @@ def bad_request(message: str) -> StatusError:
     return StatusError(400, "BadRequest", message)
 
 
+def timed_out(message: str) -> StatusError:
+    """Return the error for a request that has reached its time limit, and may be repeated."""
+    return StatusError(504, "Timeout", message, {"retryAfterSeconds": 5})
+
+
 def unknown_path() -> StatusError:
     """Return the error for a path at which nothing is served."""
     return StatusError(404, "NotFound", "the server could not find the requested resource", {})

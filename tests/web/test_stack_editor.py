@@ -339,9 +339,9 @@ def test_the_page_works_with_a_gateway_of_the_previous_release(api, namespace, p
             causes = [{"field": "spec.stack", "message": "unknown field"}]
             route.fulfill(status=422, json={"message": "invalid", "details": {"causes": causes}})
         else:
-            answer = api.request(
-                "POST", route.request.url[route.request.url.index("/apis") :], {"spec": spec}
-            )
+            # That release does not know the parameter `progress`.
+            path = route.request.url[route.request.url.index("/apis") :].removesuffix("?progress=true")
+            answer = api.request("POST", path, {"spec": spec})
             del answer["status"]["stack"]
             route.fulfill(status=201, json=answer)
 

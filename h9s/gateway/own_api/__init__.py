@@ -30,6 +30,7 @@ from h9s.gateway.own_api import (
 from h9s.gateway.own_api.changes.verdicts import Shared
 from h9s.gateway.own_api.history.reads import serve_diffs, serve_history, serve_revisions
 from h9s.gateway.own_api.history.undo import serve_undo
+from h9s.gateway.own_api.progress import UpdateAnswers
 from h9s.gateway.own_api.raft import Raft
 from h9s.gateway.request import ApiRequest
 from h9s.programs.worker_processes import Workers
@@ -56,7 +57,8 @@ def handlers(
     """
     raft = Raft(own_client, clock=clock, kill_command=kill_command)
     pushes = asyncio.Semaphore(_CONCURRENT_PUSHES)
-    stacks = partial(_stacks, definitions=definitions, workers=workers, pushes=pushes)
+    answers = UpdateAnswers()
+    stacks = partial(_stacks, definitions=definitions, workers=workers, pushes=pushes, answers=answers)
     return {
         "BackupRemoval": backup_removals.serve,
         "Change": partial(changes.serve, cache=cache, own_client=own_client, clock=clock, shared=Shared()),
@@ -74,19 +76,28 @@ def handlers(
         "SettingGroup": settings.serve,
         "Stack": stacks,
         "StackAction": stacks,
-        "Submission": partial(_submit, definitions=definitions, workers=workers, pushes=pushes, clock=clock),
+        "Submission": partial(
+            _submit, definitions=definitions, workers=workers, pushes=pushes, answers=answers, clock=clock
+        ),
         "Undo": serve_undo,
     }
 
 
 async def _stacks(
-    request: ApiRequest, *, definitions: Definitions, workers: Workers, pushes: asyncio.Semaphore
+    request: ApiRequest,
+    *,
+    definitions: Definitions,
+    workers: Workers,
+    pushes: asyncio.Semaphore,
+    answers: UpdateAnswers,
 ) -> web.StreamResponse:
     # The module is imported at its first use, in a thread. The statement below then finds it loaded.
     await load_modules("h9s.gateway.own_api.stacks")
     from h9s.gateway.own_api import stacks
 
-    return await stacks.serve(request, definitions=definitions, workers=workers, pushes=pushes)
+    return await stacks.serve(
+        request, definitions=definitions, workers=workers, pushes=pushes, answers=answers
+    )
 
 
 async def _submit(
@@ -95,6 +106,7 @@ async def _submit(
     definitions: Definitions,
     workers: Workers,
     pushes: asyncio.Semaphore,
+    answers: UpdateAnswers,
     clock: Clock,
 ) -> web.StreamResponse:
     # The module is imported at its first use, as in `_stacks`.
@@ -102,5 +114,5 @@ async def _submit(
     from h9s.gateway.own_api import submissions
 
     return await submissions.serve(
-        request, definitions=definitions, workers=workers, pushes=pushes, clock=clock
+        request, definitions=definitions, workers=workers, pushes=pushes, answers=answers, clock=clock
     )

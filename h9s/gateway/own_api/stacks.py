@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 
 from aiohttp import web
 
 from h9s._pb import api_pb2
+from h9s._pb.config_pb2 import ConfigMap
 from h9s.api.stacks.stack_history import REDEPLOY, ROLL_BACK
 from h9s.client.objects.history import Point
 from h9s.client.reporter import CollectingReporter
 from h9s.concurrency.imports import load_modules
 from h9s.diagnosis.reading import Reader
+from h9s.diagnosis.snapshot import Snapshot
 from h9s.errors import FieldCode, H9sError
 from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
@@ -22,10 +24,10 @@ from h9s.gateway.objects.changes import require_type
 from h9s.gateway.objects.options import WriteOptions, field_of
 from h9s.gateway.own_api.answers import Document, Row, metadata_filter, send_items
 from h9s.gateway.own_api.history.queries import find_point, selected_fields
+from h9s.gateway.own_api.progress import UpdateAnswers
 from h9s.gateway.own_api.stack_content import content_document
-from h9s.gateway.own_api.submissions.deployer import UPDATE_SECONDS
+from h9s.gateway.own_api.stack_updates import describe_updates, status_of_refusal
 from h9s.gateway.request import ApiRequest
-from h9s.gateway.responses import respond
 from h9s.gateway.status import bad_request, not_found, status_of
 from h9s.programs.worker_processes import Workers
 from h9s.stacks.controls import Control, control_services
@@ -35,6 +37,7 @@ from h9s.stacks.listing import list_histories, list_stacks
 from h9s.stacks.members import Stack
 from h9s.stacks.removal import remove_stack
 from h9s.stacks.summary import describe
+from h9s.stacks.updating.refusals import UpdateRefusedError
 from h9s.syntax.names import label_value_problem
 
 _REMOVE = "Remove"
@@ -47,6 +50,8 @@ _ACTION_FIELDS: dict[str, tuple[type, Collection[str]]] = {
     "revision": (int, (ROLL_BACK,)),
     "ifRevision": (int, (ROLL_BACK, REDEPLOY)),
     "unmountVolumes": (bool, (ROLL_BACK,)),
+    "withData": (bool, (ROLL_BACK,)),
+    "ifCheckpoint": (str, (ROLL_BACK,)),
     "force": (bool, (REDEPLOY,)),
 }
 _SPEC_FIELDS = sorted(("action", "stack", *_ACTION_FIELDS))
@@ -57,7 +62,12 @@ _MAX_OPERATIONS = 1000
 
 
 async def serve(
-    request: ApiRequest, *, definitions: Definitions, workers: Workers, pushes: asyncio.Semaphore
+    request: ApiRequest,
+    *,
+    definitions: Definitions,
+    workers: Workers,
+    pushes: asyncio.Semaphore,
+    answers: UpdateAnswers,
 ) -> web.StreamResponse:
     """Answer a request for either resource."""
     if request.resource.kind == "Stack":
@@ -68,18 +78,36 @@ async def serve(
     document = await request.document()
     require_type(document, request.resource.kind, request.resource.api_version)
     stack, spec = _spec(request, document)
-    try:
-        if spec["action"] in (ROLL_BACK, REDEPLOY):
-            status = await _deploy(request, stack, spec, workers, pushes, dry_run=dry_run)
-        else:
-            status = await _act(request, stack, spec, definitions, dry_run=dry_run)
-    except H9sError as error:
-        # The error's message names the object that it is about, which is not the StackAction.
-        raise status_of(error) from error
-    request.warnings += status["warnings"]
-    head = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}
-    metadata = {"name": stack.name, "namespace": stack.namespace}
-    return respond(request, {**head, "metadata": metadata, "spec": spec, "status": status}, 201)
+    _require_reviewed_data(request, spec, dry_run=dry_run)
+
+    async def deploy(reporter: CollectingReporter, wait_seconds: float) -> Document:
+        # Reading stacks must not load the code of deploys. It is imported in a thread, at its first use.
+        await load_modules("h9s.gateway.own_api.submissions.stored_stacks")
+        from h9s.gateway.own_api.submissions.deployer import Deployer
+        from h9s.gateway.own_api.submissions.stored_stacks import deploy_stored
+
+        deployer = Deployer(request.client, workers, pushes, reporter, wait_seconds)
+        return await deploy_stored(deployer, stack, spec, dry_run=dry_run)
+
+    async def carry_out(reporter: CollectingReporter, wait_seconds: float) -> Document:
+        try:
+            if spec["action"] in (ROLL_BACK, REDEPLOY):
+                status = await deploy(reporter, wait_seconds)
+            else:
+                status = await _act(
+                    request, stack, spec, definitions, reporter, wait_seconds, dry_run=dry_run
+                )
+        except UpdateRefusedError as error:
+            raise status_of_refusal(error) from error
+        except H9sError as error:
+            # The error's message names the object that it is about, which is not the StackAction.
+            raise status_of(error) from error
+        request.warnings += status["warnings"]
+        head = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}
+        metadata = {"name": stack.name, "namespace": stack.namespace}
+        return {**head, "metadata": metadata, "spec": spec, "status": status}
+
+    return await answers.answer(request, carry_out)
 
 
 async def _read(request: ApiRequest) -> web.StreamResponse:
@@ -96,13 +124,23 @@ async def _read(request: ApiRequest) -> web.StreamResponse:
     stacks = [each for each in stacks if request.name in ("", each.name)]
     reader = Reader(client, revision=point.revision, now=point.time, run=asyncio.to_thread)
     histories = await list_histories(client, stacks, revision=point.revision)
-    described = await reader.ask_each(partial(describe, histories=histories), stacks)
+    described = await reader.ask_each(partial(_describe, histories=histories), stacks)
     items = [each for each in described if each and matches(each)]
     if request.name and not items:
         raise not_found(request.resource, request.name)
     if _CONTENT in fields:
         items[0]["status"]["content"] = await _content(request, stacks[0], fields[_CONTENT])
     return await send_items(request, items, columns=("Name", "Services", "Up", "State"), rows=_rows)
+
+
+def _describe(
+    stack: Stack, snapshot: Snapshot, histories: Mapping[tuple[str, str], ConfigMap] | None
+) -> Document | None:
+    updates = describe_updates(stack, snapshot)
+    described = describe(stack, snapshot, histories)
+    if described is not None:
+        described["status"] |= updates
+    return described
 
 
 async def _content(request: ApiRequest, stack: Stack, wanted: str) -> Document:
@@ -125,28 +163,15 @@ def _rows(item: Document) -> list[Row]:
     return [Row(item, [item["metadata"]["name"], len(services), sum(it["up"] for it in services), state])]
 
 
-async def _deploy(
+async def _act(
     request: ApiRequest,
     stack: Stack,
     spec: Document,
-    workers: Workers,
-    pushes: asyncio.Semaphore,
+    definitions: Definitions,
+    reporter: CollectingReporter,
+    wait_seconds: float,
     *,
     dry_run: bool,
-) -> Document:
-    """Roll back or redeploy, and return the action's status."""
-    # Reading stacks must not load the code of deploys. It is imported in a thread, at its first use.
-    await load_modules("h9s.gateway.own_api.submissions.stored_stacks")
-    from h9s.gateway.own_api.submissions.budget import Budget
-    from h9s.gateway.own_api.submissions.deployer import Deployer
-    from h9s.gateway.own_api.submissions.stored_stacks import deploy_stored
-
-    deployer = Deployer(request.client, Budget(workers, request.client), pushes)
-    return await deploy_stored(deployer, stack, spec, dry_run=dry_run)
-
-
-async def _act(
-    request: ApiRequest, stack: Stack, spec: Document, definitions: Definitions, *, dry_run: bool
 ) -> Document:
     """Remove the stack or control its services, and return the action's status."""
     client, action = request.client, spec["action"]
@@ -178,9 +203,8 @@ async def _act(
         if forgetful := removal.forgetful:
             warnings.append(unnamed_volumes_warning(forgetful))
     else:
-        reporter = CollectingReporter()
         outcomes = await control_services(
-            client, stack, Control(action), services, reporter, dry_run=dry_run, update_timeout=UPDATE_SECONDS
+            client, stack, Control(action), services, reporter, dry_run=dry_run, update_timeout=wait_seconds
         )
         warnings += reporter.warnings
         status["services"] = [
@@ -222,3 +246,12 @@ def _spec(request: ApiRequest, document: Document) -> tuple[Stack, Document]:
                 f"spec.{field}", f"forbidden: it is not for the action {action}", FieldCode.FORBIDDEN
             )
     return Stack(name, request.namespace), document["spec"]
+
+
+def _require_reviewed_data(request: ApiRequest, spec: Document, *, dry_run: bool) -> None:
+    """Data goes back only for a client that names the checkpoint, which it learns from a dry run."""
+    if spec.get("ifCheckpoint") and not spec.get("withData"):
+        raise request.invalid("spec.ifCheckpoint", "forbidden: it is only for withData", FieldCode.FORBIDDEN)
+    if spec.get("withData") and not spec.get("ifCheckpoint") and not dry_run:
+        message = "required for withData: the checkpoint that a dry run names in status.data"
+        raise request.invalid("spec.ifCheckpoint", message, FieldCode.REQUIRED)

@@ -31,7 +31,7 @@ from h9s.stacks.deploying.existing import read_claims
 from h9s.stacks.members import service_of
 from h9s.stacks.updating.data_rollback import read_other_users
 from h9s.stacks.updating.paused import deleted_unless_resumed
-from h9s.stacks.updating.refusals import UpdateRefusedError
+from h9s.stacks.updating.refusals import UpdateRefusedError, UpdateTimeoutError
 from h9s.stacks.updating.update import Update
 from h9s.stacks.updating.written_data import Choice, choose, written_data
 
@@ -82,7 +82,8 @@ async def prepare_checkpoint(
             raise
         cause = error.message if isinstance(error, H9sError) else "its volumes were not copied in time"
         if is_needed:
-            raise _refusal(update, cause) from error
+            kind = UpdateTimeoutError if isinstance(error, TimeoutError) else UpdateRefusedError
+            raise _refusal(update, cause, kind) from error
         reporter.warn(f"this update has no checkpoint: {cause}")
         return None
     if group.status.phase == snapshots.FAILED:
@@ -102,10 +103,10 @@ def _policy_for(update: Update) -> UpdatePolicy:
     return UpdatePolicy(no_checkpoint=update.policy.no_checkpoint, volumes=volumes)
 
 
-def _refusal(update: Update, cause: str) -> UpdateRefusedError:
-    return UpdateRefusedError(
-        update.stack, CHECKPOINT, f"it needs a checkpoint, and cannot have one: {cause}"
-    )
+def _refusal(
+    update: Update, cause: str, kind: type[UpdateRefusedError] = UpdateRefusedError
+) -> UpdateRefusedError:
+    return kind(update.stack, CHECKPOINT, f"it needs a checkpoint, and cannot have one: {cause}")
 
 
 def _new_group(

@@ -30,7 +30,7 @@ from h9s.errors import CommandError, ForbiddenError, RefusedError
 from h9s.stacks.deploying.existing import read_claims
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, read_members, service_of, stack_of
 from h9s.stacks.updating.paused import deleted_unless_resumed
-from h9s.stacks.updating.refusals import UpdateRefusedError
+from h9s.stacks.updating.refusals import UpdateRefusedError, UpdateTimeoutError
 from h9s.stacks.updating.update import Update
 from h9s.stacks.updating.written_data import written_data
 
@@ -145,7 +145,8 @@ async def prepare_restore(
                 client, restore, lambda it: it.status.phase in (UNPACKED, snapshots.FAILED)
             )
     except TimeoutError:
-        raise _refusal(stack, f"it was not unpacked within {timeout:.0f} seconds") from None
+        cause = f"its data cannot be restored: it was not unpacked within {timeout:.0f} seconds"
+        raise UpdateTimeoutError(stack, RESTORE, cause) from None
     if restore.status.phase == snapshots.FAILED:
         raise _refusal(stack, restore.status.message)
     return restore

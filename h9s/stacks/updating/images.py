@@ -26,7 +26,7 @@ from h9s.client.retry import is_retriable
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import AlreadyExistsError, ConflictError, ForbiddenError, H9sError, NotFoundError
 from h9s.stacks.members import service_of
-from h9s.stacks.updating.refusals import UpdateRefusedError
+from h9s.stacks.updating.refusals import UpdateRefusedError, UpdateTimeoutError
 from h9s.stacks.updating.update import Update
 
 if TYPE_CHECKING:
@@ -135,7 +135,7 @@ async def _wait(
         service, text = service_of(waiting[0]), image_pulls.standing_of(waiting[0]).text
         if timeout and now - began > timeout:
             cause = f"after {timeout:.0f} s, {text}; the download goes on, so try again later"
-            raise UpdateRefusedError(update.stack, IMAGES, cause, service=service)
+            raise UpdateTimeoutError(update.stack, IMAGES, cause, service=service)
         if now - began > _QUIET_SECONDS and (shown_at is None or now - shown_at >= reporter.progress_seconds):
             others = f", and {len(waiting) - 1} more" if len(waiting) > 1 else ""
             reporter.show_progress(f"{service}: {text}{others}")

@@ -40,6 +40,10 @@ class UpdateRefusedError(RefusedError):
         self.is_final = is_final
 
 
+class UpdateTimeoutError(UpdateRefusedError):
+    """A step has not ended within the time that the caller has allowed."""
+
+
 def new_stack_update(update: Update) -> StackUpdate:
     """Return a StackUpdate that says who updates the stack, and nothing else yet."""
     result = StackUpdate()

@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from h9s.compose import limits
-from h9s.gateway.own_api.submissions.budget import queue_of
+from h9s.gateway.own_api.progress import queue_of
 from tests.integration.gateway.own_api import problems, user_with, verbs
 from tests.waiting import until
 

@@ -160,6 +160,7 @@ SubmittedStack:
   options: [StackOptions, "They go on top of those that the stack remembers."]
   prune: [bool, "Remove the services that the files do not have."]
   unmountVolumes: [bool, "Let services lose volumes that the files no longer mount."]
+  rehearse: [bool, "Rehearse the update first, even if the files do not ask for that. A dry run rehearses nothing."]
   plan: [bool, "Answer a dry run with changes and plan too."]
 
 SubmittedFile:
@@ -254,7 +255,52 @@ StackStatus:
   options: [StackOptions, "The options of the last revision."]
   ties: ["[]StackTie", "The host folders that tie services to machines, as of the last revision."]
   warnings: ["[]string", "The warnings of the last revision's deploy."]
+  checkpoints: ["[]StackCheckpoint", "Its checkpoints, the newest first."]
+  refusal: [StackRefusal, "Why its last update was not carried out."]
+  rehearsing: [bool, "Whether an update is being rehearsed."]
+  restore: [StackRestore, "The restore that its pods wait for, because it is under way or has failed."]
   content: [StackContent, "Only with the field selector content: the files and variables of a revision."]
+
+StackCheckpoint:
+  name: [string, "The name of the SnapshotGroup. Delete that to delete the checkpoint."]
+  uid: [string, "The uid of the SnapshotGroup."]
+  revision: [int32, "It has the data from before this revision."]
+  time: [meta.Time, "The instant that it has, once it is taken."]
+  state: [string, "Ready, Incomplete, Empty or Failed, or the phase while it is being taken."]
+  update: [string, "What has become of its update, in words."]
+  holdsUpdate: [bool, "Whether the new pods of its update wait for it."]
+  size: [int64, "In bytes."]
+  volumes: ["[]SavedVolume", "The volumes that it has."]
+  notes: ["[]string", "What it leaves out, what is lost, or why it has failed."]
+
+SavedVolume:
+  name: [string, "The name of the PersistentVolumeClaim."]
+  size: [int64, "Of its snapshot, in bytes."]
+
+StackRefusal:
+  step: [string, "Check, Images, Rehearsal, Checkpoint or Restore."]
+  service: [string, "The service that has failed, if it was one."]
+  cause: [string, "Why."]
+  pod: [string, "The pod whose saved log can explain it."]
+  container: [string, "The container of that pod."]
+  time: [meta.Time, "When the update was refused."]
+  action: [string, "Deploy, Redeploy, Rollback or Pull."]
+  author: [string, "The user who has asked for the update."]
+  sync: [string, "The Sync, if the update's files come from Git."]
+  commit: [string, "The commit, if they come from Git."]
+
+StackRestore:
+  name: [string, "The name of the GroupRestore. When that has succeeded, its status names the claims that keep the replaced volumes."]
+  phase: [string, "The phase of the GroupRestore."]
+  message: [string, "Why it has failed."]
+
+DataRollback:
+  checkpoint: [string, "The checkpoint that the data comes from."]
+  time: [meta.Time, "The instant that the volumes go back to."]
+  volumes: ["[]SavedVolume", "The volumes that go back."]
+  staying: ["[]string", "What does not go back, each with the reason."]
+  otherUsers: ["[]string", "Who else uses this data, each with how."]
+  knowsAllUsers: [bool, "False if the user may not list the workloads of other namespaces, which may use it too."]
 
 StackRevision:
   number: [int32, "The first revision has the number 1."]
@@ -336,6 +382,8 @@ StackActionSpec:
   revision: [int32, "For Rollback: the revision to return to. Default: the last one that was up."]
   ifRevision: [int32, "For Rollback and Redeploy: refuse unless this is the stack's last revision."]
   unmountVolumes: [bool, "For Rollback: let services lose volumes that the revision did not have yet."]
+  withData: [bool, "For Rollback: the volumes go back too, to the checkpoint with the data of that revision."]
+  ifCheckpoint: [string, "Required with withData, except in a dry run: refuse unless the data comes from this checkpoint."]
   force: [bool, "For Redeploy: go on although the stack was changed or stopped since its last revision."]
 
 StackActionStatus:
@@ -343,6 +391,8 @@ StackActionStatus:
   fromRevision: [int32, "For Rollback and Redeploy: the revision whose files were deployed."]
   revision: [int32, "For Rollback and Redeploy: the stack's revision afterwards."]
   newRevision: [bool, "For Rollback and Redeploy: whether the action makes that revision."]
+  data: [DataRollback, "For withData: which data goes back."]
+  restore: [StackRestore, "For withData, except in a dry run: the restore that the cluster now carries out."]
   changes: [StackChanges, "For their dry runs: how the files and variables differ from the last revision's."]
   plan: [meta.RawExtension, "For their dry runs: which pods would end and start, as `howbectl plan -o json` prints it."]
   services: ["[]StackActionResult", "What happened to each service, for Stop, Start, Restart and Pull."]

@@ -13,12 +13,15 @@ from typing import Any
 from aiohttp import web
 
 from h9s.api.manifests.pasted_text import is_compose_file
+from h9s.client.reporter import CollectingReporter
 from h9s.clock import Clock
 from h9s.errors import FieldCode
 from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects.changes import require_type
 from h9s.gateway.objects.options import WriteOptions, field_of
+from h9s.gateway.own_api import progress
+from h9s.gateway.own_api.progress import UpdateAnswers
 from h9s.gateway.own_api.submissions import outcomes, stacks
 from h9s.gateway.own_api.submissions.budget import Budget
 from h9s.gateway.own_api.submissions.deployer import Deployer
@@ -28,7 +31,7 @@ from h9s.gateway.own_api.submissions.stack_spec import StackSpec, bare_spec, sta
 from h9s.gateway.own_api.submissions.transaction import Transaction
 from h9s.gateway.request import INLINE_BYTES, ApiRequest
 from h9s.gateway.responses import respond
-from h9s.gateway.status import StatusError, invalid
+from h9s.gateway.status import StatusError, bad_request, invalid
 from h9s.programs.worker_processes import WorkerLimitError, Workers
 from h9s.syntax.suggestions import suggestion
 
@@ -61,6 +64,7 @@ async def serve(
     definitions: Definitions,
     workers: Workers,
     pushes: asyncio.Semaphore,
+    answers: UpdateAnswers,
     clock: Clock,
 ) -> web.StreamResponse:
     """Answer with what was done to each object, or with `dryRun` would be."""
@@ -69,12 +73,18 @@ async def serve(
     options = WriteOptions.of(request)
     spec = _spec(request, await request.document())
     request.body_may_expand |= _may_expand(spec.text) or _may_expand(spec.original)
-    budget = Budget(workers, request.client)
     if spec.stack or (spec.mode == "Apply" and await request.compute(lambda: is_compose_file(spec.text))):
-        deployer = Deployer(request.client, budget, pushes)
         stack = spec.stack or bare_spec(spec.text, spec.namespace)
-        done = await stacks.deploy(deployer, stack, dry_run=options.dry_run)
-        return _answer(request, done.objects, done.problems, dry_run=options.dry_run, stack=done.stack)
+
+        async def deploy(reporter: CollectingReporter, wait_seconds: float) -> dict[str, Any]:
+            deployer = Deployer(request.client, workers, pushes, reporter, wait_seconds)
+            done = await stacks.deploy(deployer, stack, dry_run=options.dry_run)
+            return _answer(request, done.objects, done.problems, dry_run=options.dry_run, stack=done.stack)
+
+        return await answers.answer(request, deploy)
+    if request.flag(progress.PARAMETER):
+        raise bad_request(f"the parameter {progress.PARAMETER} is only for a Compose file")
+    budget = Budget(workers, request.client)
     reading = await _read(budget, spec.text, spec.namespace, definitions)
     mode: outcomes.SubmissionMode
     if spec.mode == "Edit":
@@ -94,7 +104,7 @@ async def serve(
         dict.fromkeys([*reading.problems, *transaction.problems]),
         key=lambda each: (each.severity == WARNING, each.line),
     )
-    return _answer(request, transaction.results, problems, dry_run=options.dry_run)
+    return respond(request, _answer(request, transaction.results, problems, dry_run=options.dry_run), 201)
 
 
 def _answer(
@@ -104,7 +114,7 @@ def _answer(
     *,
     dry_run: bool,
     stack: dict[str, Any] | None = None,
-) -> web.StreamResponse:
+) -> dict[str, Any]:
     if _has_errors(problems) and not dry_run:
         field_errors = [each.field_error() for each in problems if each.severity != WARNING]
         raise invalid(request.resource.group, request.resource.kind, "", field_errors)
@@ -118,7 +128,7 @@ def _answer(
     if stack is not None:
         status["stack"] = stack
     kind = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}
-    return respond(request, {**kind, "metadata": {}, "status": status}, 201)
+    return {**kind, "metadata": {}, "status": status}
 
 
 def _spec(request: ApiRequest, document: dict[str, Any]) -> _Spec:

@@ -7,12 +7,11 @@ from typing import TypeVar, TypeVarTuple
 
 from h9s.client import Client
 from h9s.compose import limits
+from h9s.gateway.own_api.progress import queue_of
 from h9s.programs.worker_processes import WorkerLimitError, Workers
 
 R = TypeVar("R")
 Arguments = TypeVarTuple("Arguments")
-
-_SERVICE_ACCOUNT = "system:serviceaccount:"
 
 
 class Budget:
@@ -35,9 +34,3 @@ class Budget:
             )
         except WorkerLimitError as error:
             raise WorkerLimitError(limits.over_budget(error.message)) from None
-
-
-def queue_of(username: str) -> str:
-    """Return the name of the queue for a user's jobs. The service accounts of a namespace share a queue,
-    because an editor can create any number of them."""
-    return username.rpartition(":")[0] if username.startswith(_SERVICE_ACCOUNT) else username

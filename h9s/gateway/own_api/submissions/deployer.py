@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
 from typing import Any, TypeVar
@@ -16,10 +17,11 @@ from h9s.client.objects.planned_changes import operations_to_plan
 from h9s.client.reporter import CollectingReporter
 from h9s.compose import files
 from h9s.concurrency.time_limit import time_limit
-from h9s.errors import H9sError, InvalidError
+from h9s.errors import H9sError, InvalidError, TimeoutExpiredError
 from h9s.gateway.own_api.stack_content import changes_document
 from h9s.gateway.own_api.submissions.budget import Budget
 from h9s.presentation import plans
+from h9s.programs.worker_processes import Workers
 from h9s.stacks.deploying.converting import Converted
 from h9s.stacks.deploying.deploy import deploy
 from h9s.stacks.deploying.request import Caller, DeployRequest, DeployResult
@@ -32,19 +34,29 @@ R = TypeVar("R")
 _MAX_OBJECT_BYTES = 2 * 2**20
 #: How long the pod of a push may need to start. A request ends after 60 s, and the user should learn why.
 _TRANSFER_SECONDS = 40.0
-#: How long an update may wait for images and volumes, for the same reason.
-UPDATE_SECONDS = 40.0
+#: How long a request may keep others from pushing, even if it has no time limit itself.
+_PUSH_SECONDS = 60.0
 #: How long a plan may take, so that the rest of a dry run is still answered.
 _PLAN_SECONDS = 25.0
 _VERBS = {Action.CREATE: "created", Action.UPDATE: "changed", Action.PRUNE: "deleted"}
 
 
 class Deployer:
-    """The deploy of one request. `pushes` limits how many requests fill volumes at the same time."""
+    """The deploy of one request. `pushes` limits how many requests fill volumes at the same time, and
+    `wait_seconds` how long this one waits for images and volumes, unless it is 0."""
 
-    def __init__(self, client: Client, budget: Budget, pushes: asyncio.Semaphore) -> None:
-        self.client, self.budget, self._pushes = client, budget, pushes
-        self.reporter = CollectingReporter()
+    def __init__(
+        self,
+        client: Client,
+        workers: Workers,
+        pushes: asyncio.Semaphore,
+        reporter: CollectingReporter,
+        wait_seconds: float,
+    ) -> None:
+        self.client, self.reporter = client, reporter
+        self.budget = Budget(workers, client)
+        self._push_turn = _PushTurn(pushes)
+        self._wait_seconds = wait_seconds
 
     async def compute_files(self, work: Callable[[], R], /) -> R:
         """Run work on the user's files in a worker process."""
@@ -52,9 +64,9 @@ class Deployer:
 
     async def run(self, request: DeployRequest, *, dry_run: bool) -> DeployResult:
         """Deploy. Raises H9sError."""
-        caller = Caller(self.reporter, self.compute_files, self.budget.run, push_limit=self._pushes)
+        caller = Caller(self.reporter, self.compute_files, self.budget.run, push_limit=self._push_turn)
         request = replace(
-            request, dry_run=dry_run, transfer_timeout=_TRANSFER_SECONDS, update_timeout=UPDATE_SECONDS
+            request, dry_run=dry_run, transfer_timeout=_TRANSFER_SECONDS, update_timeout=self._wait_seconds
         )
         result = await deploy(self.client, request, caller)
         with files.using(request.source):
@@ -74,6 +86,29 @@ class Deployer:
         except TimeoutError:
             self.reporter.warn("there is no plan of which pods would stop and start: it took too long")
         return preview
+
+
+class _PushTurn:
+    """Holds the semaphore for a block, and ends a block that takes too long. It can be used again."""
+
+    def __init__(self, pushes: asyncio.Semaphore) -> None:
+        self._pushes = pushes
+
+    async def __aenter__(self) -> None:
+        self._turn = self._limited()
+        await self._turn.__aenter__()
+
+    async def __aexit__(self, *error: Any) -> None:
+        await self._turn.__aexit__(*error)
+
+    @asynccontextmanager
+    async def _limited(self) -> AsyncIterator[None]:
+        try:
+            async with self._pushes, time_limit(_PUSH_SECONDS):
+                yield
+        except TimeoutError:
+            message = f"the files were not copied into their volumes within {_PUSH_SECONDS:g} s"
+            raise TimeoutExpiredError(message) from None
 
 
 def revision_fields(result: DeployResult) -> dict[str, Any]:

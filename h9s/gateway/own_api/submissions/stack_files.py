@@ -121,6 +121,7 @@ def _request(spec: StackSpec, stored: RevisionContent | None, prefix: str, sent:
         options=spec.options,
         builds=compose.builds(project, stack=stack.name),
         prune=spec.prune,
+        rehearse=spec.rehearse,
         unmount_volumes=spec.unmount_volumes,
         # The page sets a host name without showing the files.
         amends_stored_files=spec.edit and spec.host is not None,

@@ -27,6 +27,7 @@ _FIELDS = (
     "plan",
     "profiles",
     "prune",
+    "rehearse",
     "unmountVolumes",
     "variables",
 )
@@ -63,6 +64,7 @@ class StackSpec:
     host: Host | None = None
     options: StackOptions = field(default_factory=StackOptions)
     prune: bool = False
+    rehearse: bool = False
     unmount_volumes: bool = False
     if_new: bool = False
     if_revision: int | None = None
@@ -92,6 +94,7 @@ def stack_spec(request: ApiRequest, document: dict[str, Any], text: str) -> Stac
         host=fields.host(),
         options=fields.options(),
         prune=fields.flag("prune"),
+        rehearse=fields.flag("rehearse"),
         unmount_volumes=fields.flag("unmountVolumes"),
         if_new=fields.flag("ifNew"),
         if_revision=field_of(document, "spec.stack.ifRevision", int),

@@ -18,6 +18,7 @@ from h9s._pb.stack_history_pb2 import RevisionContent
 from h9s.compose.decrypting_source import new_prefix
 from h9s.diagnosis.verdict import listed
 from h9s.errors import CommandError, InvalidError, RefusedError, UsageError
+from h9s.gateway.own_api.stack_updates import status_of_refusal
 from h9s.gateway.own_api.submissions import takeovers
 from h9s.gateway.own_api.submissions.deployer import Deployer, objects_of, revision_fields
 from h9s.gateway.own_api.submissions.problems import ERROR, WARNING, Problem
@@ -28,6 +29,7 @@ from h9s.gateway.own_api.submissions.transaction import REFUSALS
 from h9s.stacks.deploying.lost_variables import LostVariablesError
 from h9s.stacks.deploying.request import DeployRequest, DeployResult
 from h9s.stacks.history.storage import read_content
+from h9s.stacks.updating.refusals import UpdateRefusedError
 
 #: Splits a message such as "compose.yaml:12: ..." into its prefix, the file, the line, if any, and the rest.
 #: The conversion's warnings and errors are plain texts, so their places are only known in this way.
@@ -44,13 +46,18 @@ class Outcome:
 
 
 async def deploy(deployer: Deployer, spec: StackSpec, *, dry_run: bool) -> Outcome:
-    """Deploy the stack, and return what was done or would be."""
+    """Deploy the stack, and return what was done or would be. Raises StatusError if a step before the commit
+    refuses the update."""
     submitted = _Submitted(deployer, spec)
     errors = []
     try:
         await submitted.deploy(dry_run=dry_run)
     except LostVariablesError as error:
         errors = [f"{error.fact}. Nothing was changed. {_advice_on_lost_variables(spec)}"]
+    except UpdateRefusedError as error:
+        if not dry_run:
+            raise status_of_refusal(error) from error
+        errors = error.message.splitlines()
     except (*REFUSALS, UsageError, CommandError) as error:
         errors = error.message.splitlines()
     sent, outcome = submitted.sent, submitted.outcome

@@ -7,6 +7,7 @@ import { Informer, loadRevision } from "./informer.js";
 import { RESOURCES, resourceOf } from "./resources.js";
 
 export const STACK_LABEL = "h9s.io/stack";
+const REHEARSAL_NAMESPACE = /.--rehearsal-[0-9a-f]{6}$/;
 const EMPTY = new Cache();
 let informer = new Informer();
 let past = { at: undefined, cache: null, error: null, loading: null };
@@ -96,6 +97,10 @@ export const cluster = {
   /** In no order. With those of an earlier object of the same name. */
   eventsOf: ({ kind, metadata }) => shown().related(`event ${kind} ${metadata.namespace ?? ""} ${metadata.name}`),
 };
+
+/** Whether an object is the namespace of a rehearsal, or is in one. What fails there harms nothing. */
+export const isOfRehearsal = ({ kind, metadata }) =>
+  REHEARSAL_NAMESPACE.test((kind === "Namespace" ? metadata.name : metadata.namespace) ?? "");
 
 /** An object and all that it owns, through any owners, down to the pods. */
 export function withDependents(object) {

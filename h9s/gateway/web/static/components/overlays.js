@@ -30,15 +30,20 @@ function closeDialog() {
 
 /**
  * Ask before an action. `body()` returns the dialog's content at each redraw; its inputs are part of a form.
- * `action()` may be async. If it throws, the dialog stays and shows why. A string that it returns is a toast.
- * `isReady()` may hold the button back.
- * @param {{title: string, label: string, danger?: boolean, body(): Child, action(): unknown, isReady?(): boolean}} options
+ * `action(signal)` may be async, and `signal` aborts when the dialog closes. If it throws, the dialog stays and shows
+ * why, with `failure(error)` if that is given. A string that it returns is a toast. `isReady()` may hold the button
+ * back. With `showsProgress`, the body itself says what a slow action waits for.
+ * @param {{title: string, label: string, danger?: boolean, body(): Child, action(signal: AbortSignal): unknown,
+ *   isReady?(): boolean, failure?(error: Error): Child, showsProgress?: boolean, cancelLabel?(): string}} options
  */
 export function confirmAction(options) {
   openDialog(options.title, Confirmation, options);
 }
 
-function Confirmation({ title, body, label, danger, action, isReady = () => true, close }, signal) {
+const errorNotice = (error) => notice("error", text(capitalized(error.message)));
+
+function Confirmation({ title, body, label, danger, action, close, ...options }, signal) {
+  const { isReady = () => true, failure = errorNotice, showsProgress = false, cancelLabel = () => "Cancel" } = options;
   let [isBusy, error, sentAt] = [false, null, 0];
 
   async function onsubmit(event) {
@@ -46,12 +51,12 @@ function Confirmation({ title, body, label, danger, action, isReady = () => true
     if (isBusy || !isReady()) return;
     [isBusy, error, sentAt] = [true, null, performance.now()];
     try {
-      const result = await action();
+      const result = await action(signal);
       if (typeof result === "string") toast(result);
       if (!signal.aborted) close();
-    } catch (failure) {
-      error = failure;
-      if (signal.aborted) toast(capitalized(failure.message), "error");
+    } catch (thrown) {
+      error = thrown;
+      if (signal.aborted) toast(capitalized(thrown.message), "error");
     }
     isBusy = false;
   }
@@ -62,12 +67,12 @@ function Confirmation({ title, body, label, danger, action, isReady = () => true
       { class: "stack dialog-body", onsubmit },
       h("h2", null, text(title)),
       h("div", { class: "stack" }, body()),
-      isBusy && performance.now() - sentAt > NOTICE_DELAY_MS && waitingNotice(),
-      error && notice("error", text(capitalized(error.message))),
+      isBusy && !showsProgress && performance.now() - sentAt > NOTICE_DELAY_MS && waitingNotice(),
+      error && failure(error),
       h(
         "div",
         { class: "row end" },
-        button("Cancel", { onclick: close }),
+        button(cancelLabel(), { onclick: close }),
         button(label, { type: "submit", kind: danger ? "danger" : "primary", "aria-disabled": isBusy || !isReady() }),
       ),
     );

@@ -84,7 +84,8 @@ export const warningsOf = (headers) =>
     each.replace(/\\(.)/g, "$1"),
   );
 
-function unanswered(method = "GET", query = {}) {
+/** The error for a request that has got no answer, or only a part of one. */
+export function unanswered(method = "GET", query = {}) {
   const isWrite = method !== "GET" && !query.dryRun;
   return new ApiError(0, `The gateway did not answer.${isWrite ? " The change may or may not have been made." : ""}`);
 }

@@ -34,3 +34,15 @@ export async function savedText({ metadata, pod }, signal) {
   const options = { query: { fieldSelector: fieldSelector({ pod }) }, signal };
   return (await request(apiPath(SAVED_LOGS, metadata.namespace, metadata.name), options)).text;
 }
+
+/** The last lines of a container's latest saved log that has any, without their times; null if there is none. */
+export async function lastSavedLines(namespace, pod, container, count, signal) {
+  const options = { query: { fieldSelector: fieldSelector({ pod }) }, signal };
+  const { items } = await request(apiPath(SAVED_LOGS, namespace), options);
+  const runs = items.filter((each) => each.container === container).sort((a, b) => b.attempt - a.attempt);
+  for (const run of runs) {
+    const lines = (await savedText(run, signal)).split("\n").filter(Boolean);
+    if (lines.length) return lines.slice(-count).map((line) => line.slice(line.indexOf(" ") + 1));
+  }
+  return null;
+}

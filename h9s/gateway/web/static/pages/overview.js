@@ -7,7 +7,7 @@ import { healthOf, isUnwell } from "../cluster/health.js";
 import { isHidden, may } from "../cluster/permissions.js";
 import { WITH_PODS, WORKLOAD_KINDS, isManaged } from "../cluster/relations.js";
 import { OWN_API, RESOURCES, objectHref } from "../cluster/resources.js";
-import { cluster, memoized } from "../cluster/state.js";
+import { cluster, isOfRehearsal, memoized } from "../cluster/state.js";
 import { eventTime, latestFirst } from "../cluster/status.js";
 import {
   age,
@@ -53,7 +53,8 @@ function tally(judged) {
 }
 
 const survey = memoized([...RESOURCES.keys()], () => {
-  const judge = (objects) => objects.map((object) => ({ object, health: healthOf(object) }));
+  const counts = (object) => route.params.namespace || !isOfRehearsal(object);
+  const judge = (objects) => objects.filter(counts).map((object) => ({ object, health: healthOf(object) }));
   // The cause of an owner tells of what it controls.
   const topLevel = (kind) => judge(cluster.list(kind).filter((each) => !isManaged(each)));
   const [nodes, workloads] = [judge(cluster.list("Node")), WORKLOAD_KINDS.flatMap(topLevel)];

@@ -11,6 +11,7 @@ import { copiesOf } from "../lists/copies.js";
 import { listing, sectionOf } from "../lists/listing.js";
 import { classOf, isDefaultClass, sizeOf } from "../lists/wording.js";
 import { SNAPSHOT_COLUMNS } from "../storage/cards.js";
+import { groupRemark, keptRemark, withRemark } from "../storage/origins.js";
 import { spaceView } from "../storage/space.js";
 
 await useStyles(new URL("../styles/storage.css", import.meta.url));
@@ -31,7 +32,7 @@ const LAST_BACKUP = {
 };
 
 const snapshotColumns = () => [
-  NAME,
+  withRemark(NAME, groupRemark),
   namespaceColumn(),
   STATUS,
   {
@@ -67,7 +68,7 @@ export default function Storage(_, signal) {
     empty: { icon: "storage", detail: "A claim asks for a volume, whose data outlives the pods that use it." },
     sections: [
       sectionOf("PersistentVolumeClaim", "Claims", () => [
-        NAME,
+        withRemark(NAME, keptRemark),
         namespaceColumn(),
         STATUS,
         { title: "Space", class: "wide list-copies storage-space", cell: (claim) => spaceOf(claim) ?? NONE },

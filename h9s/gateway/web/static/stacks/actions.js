@@ -12,6 +12,7 @@ import { capitalized, capitalizedMessage, listed } from "../core/format.js";
 import { href, navigate } from "../core/router.js";
 import { losesData } from "../object/actions/consequences.js";
 import { act } from "./api.js";
+import { confirmUpdate } from "./progress.js";
 
 const isRestartable = (service) => !service.stopped && service.kind !== "Job";
 const CONTROLS = [
@@ -105,13 +106,15 @@ function control(stack, { action, about }, service) {
   const effect = ({ result, changed }) => text(changed ? `Will be ${result}` : capitalized(result));
   // Only the pull itself finds out which images are new.
   const effects = ({ services }) => action !== "Pull" && facts(services.map((each) => [each.name, effect(each)]));
-  confirmAction({
+  // Only a pull is an update, which can take long.
+  const confirm = action === "Pull" ? confirmUpdate : confirmAction;
+  confirm({
     title: service ? `${action} service ${service}?` : `${action} stack ${stack.metadata.name}?`,
     label: action,
     body: () => [h("p", null, about), preview(plan, effects), needsName() && confirmation.field()],
     isReady: () => Boolean(plan.value) && (!needsName() || confirmation.matches()),
-    async action() {
-      const done = await act(stack, spec);
+    async action(progress) {
+      const done = await act(stack, spec, action === "Pull" ? { progress } : {});
       warnOfNew(done, plan.value);
       const groups = [...Map.groupBy(done.services, (each) => each.result)];
       return groups.map(([result, own]) => `${listed(own.map((each) => each.name))}: ${result}.`).join(" ");

@@ -3,8 +3,8 @@
 import { healthFrom } from "../cluster/cache.js";
 import { may } from "../cluster/permissions.js";
 import { OWN_API, RESOURCES, apiPath, describeResource } from "../cluster/resources.js";
-import { STACK_LABEL, cluster, memoized } from "../cluster/state.js";
-import { fieldSelector, request, send } from "../core/api.js";
+import { STACK_LABEL, cluster, isOfRehearsal, memoized } from "../cluster/state.js";
+import { ApiError, fieldSelector, linesOf, request, send, unanswered } from "../core/api.js";
 import { perArguments, query } from "../core/async.js";
 import { href, route } from "../core/router.js";
 
@@ -12,9 +12,23 @@ const STACKS = describeResource("h9s.io/v1", "Stack", "stacks");
 const ACTIONS = describeResource("h9s.io/v1", "StackAction", "stackactions");
 /** A stack exists as long as it has an object of one of these kinds. */
 export const STACK_KINDS = ["Deployment", "StatefulSet", "DaemonSet", "Job", "PersistentVolumeClaim"];
-const SOURCES = [...STACK_KINDS, "Pod", "Node", "Service", "EndpointSlice", "Ingress", "Sync"];
+const SOURCES = [...STACK_KINDS, "Pod", "Node", "Service", "EndpointSlice", "Ingress", "Sync", "ClaimSnapshot"];
 const HISTORY_LABEL = "h9s.io/history-of";
 const [LOOK_MS, FRESH_MS, REST_FACTOR] = [1000, 15_000, 10];
+
+/** The gateway sends a line of progress at least every 2 s. */
+const SILENCE_MS = 30_000;
+/** It grows when this page has changed something that its stream of changes does not show. */
+let ownChanges = 0;
+
+/** Have the stacks read again. */
+export const outdateStacks = () => (ownChanges += 1);
+
+/** Whether a stack is in a state that ends without a change of a kind that the page follows. */
+const isInFlux = ({ status: { rehearsing, restore, checkpoints = [] } }) =>
+  rehearsing ||
+  (restore && restore.phase !== "Failed") ||
+  checkpoints.some((each) => !["Ready", "Incomplete", "Empty", "Failed"].includes(each.state));
 
 export const stackHref = ({ namespace, name }, tab = "") =>
   href(`/stacks/${[namespace, name, tab].filter(Boolean).map(encodeURIComponent).join("/")}`);
@@ -43,8 +57,9 @@ export function followStacks(signal) {
     let last = { version: null, time: 0, items: [] };
     let restUntil = 0;
     async function load() {
-      const [current, time] = [version(historyVersions()), performance.now()];
-      if (current === last.version && (at || time - last.time < FRESH_MS)) return last.items;
+      const [current, time] = [version(historyVersions(), ownChanges), performance.now()];
+      const isFresh = time - last.time < FRESH_MS && !last.items.some(isInFlux);
+      if (current === last.version && (at || isFresh)) return last.items;
       // On a large and busy cluster, this keeps the gateway from working for one tab all the time.
       if (time < restUntil) return last.items;
       const options = { query: { fieldSelector: fieldSelector({ at }) }, signal: stop };
@@ -67,32 +82,72 @@ export function stackNamespaces() {
   const answers = STACK_KINDS.map((kind) => may("list", RESOURCES.get(kind)));
   if (!answers.includes(false)) return answers.includes(undefined) ? null : [""];
   const labelled = STACK_KINDS.flatMap(cluster.all).filter((each) => each.metadata.labels?.[STACK_LABEL]);
-  return [...new Set(labelled.map((each) => each.metadata.namespace))].sort();
+  const real = labelled.filter((each) => !isOfRehearsal(each));
+  return [...new Set(real.map((each) => each.metadata.namespace))].sort();
 }
 
 /**
- * Create a StackAction, and return its status. A pull can take longer than `request` would wait.
+ * @typedef {object} WriteOptions
+ * @property {boolean} [dryRun]
+ * @property {AbortSignal} [signal]
+ * @property {import("./progress.js").Progress} [progress] With it, the request has no time limit.
+ */
+
+/**
+ * Create a StackAction, and return its status.
  * @param {ApiObject} stack
  * @param {Fields} spec
- * @param {{dryRun?: boolean, signal?: AbortSignal}} options
+ * @param {WriteOptions} options
  */
-export async function act({ metadata }, spec, { dryRun, signal } = {}) {
+export function act({ metadata }, spec, options = {}) {
   const body = { apiVersion: ACTIONS.apiVersion, kind: ACTIONS.kind, spec: { stack: metadata.name, ...spec } };
-  /** @type {RequestOptions} */
-  const options = { method: "POST", query: { dryRun: dryRun ? "All" : null }, body, signal };
-  return (await (await send(apiPath(ACTIONS, metadata.namespace), options)).json()).status;
+  return create(apiPath(ACTIONS, metadata.namespace), body, options);
 }
 
 /**
- * Create a Submission, and return its status. A deploy that fills volumes can take longer than `request` would wait.
+ * Create a Submission, and return its status.
  * @param {Fields} spec
- * @param {{dryRun?: boolean, signal?: AbortSignal}} options
+ * @param {WriteOptions} options
  */
-export async function submit(spec, { dryRun, signal } = {}) {
-  const body = { apiVersion: "h9s.io/v1", kind: "Submission", spec };
-  /** @type {RequestOptions} */
-  const options = { method: "POST", query: { dryRun: dryRun ? "All" : null }, body, signal };
-  return (await (await send(`${OWN_API}/submissions`, options)).json()).status;
+export function submit(spec, options = {}) {
+  return create(`${OWN_API}/submissions`, { apiVersion: "h9s.io/v1", kind: "Submission", spec }, options);
+}
+
+/**
+ * Even without `progress`, the answer can take longer than `request` would wait.
+ * @param {string} path
+ * @param {Fields} body
+ * @param {WriteOptions} options
+ */
+async function create(path, body, { dryRun, signal, progress }) {
+  if (progress) return (await createWithProgress(path, body, progress).finally(outdateStacks)).status;
+  const response = await send(path, { method: "POST", query: { dryRun: dryRun ? "All" : null }, body, signal });
+  return (await response.json()).status;
+}
+
+/** Return the created object, and pass on to `progress` what the gateway says until then. Throws ApiError. */
+async function createWithProgress(path, body, progress) {
+  const silence = new AbortController();
+  const signal = AbortSignal.any([progress.signal, silence.signal]);
+  let timer;
+  try {
+    const response = await send(path, { method: "POST", query: { progress: true }, body, signal });
+    // A gateway of 0.4.0 ignores the parameter, and answers with the object itself.
+    if (response.status === 201) return await response.json();
+    for await (const line of linesOf(response)) {
+      clearTimeout(timer);
+      timer = setTimeout(() => silence.abort(), SILENCE_MS);
+      const message = JSON.parse(line);
+      if (message.type === "RESULT") return message.object;
+      if (message.type === "ERROR") throw new ApiError(message.status.code, message.status.message, message.status);
+      if (message.text) progress.add(message.text, message.type === "PROGRESS");
+    }
+  } catch (error) {
+    if (error instanceof ApiError) throw error;
+  } finally {
+    clearTimeout(timer);
+  }
+  throw unanswered("POST");
 }
 
 /** The files and variables of a revision. This needs the right to read Secrets. */

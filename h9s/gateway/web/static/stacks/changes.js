@@ -4,14 +4,16 @@ import { may } from "../cluster/permissions.js";
 import { RESOURCES } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import { notice, status, text, withCode } from "../components/basics.js";
-import { selectField, textField } from "../components/fields.js";
-import { confirmAction, toast } from "../components/overlays.js";
+import { nameConfirmation, selectField, textField } from "../components/fields.js";
+import { toast } from "../components/overlays.js";
 import { perArguments, query, sleep } from "../core/async.js";
 import { h } from "../core/dom.js";
 import { capitalizedMessage } from "../core/format.js";
 import { checkbox } from "../nodes/plan.js";
 import { act, submit } from "./api.js";
+import { dataRollbackView, followRestore } from "./checkpoints.js";
 import { Preview, asSentence } from "./preview.js";
+import { confirmUpdate } from "./progress.js";
 
 /** A plan is much work for the cluster, so it waits until the user has stopped typing. */
 const TYPING_PAUSE_MS = 700;
@@ -36,10 +38,13 @@ export const isFromGit = ({ status: { git } }) => Boolean(git) && git.state !== 
  * @param {(outcome: Fields | null) => Child} options.intro It gets the result of the dry run, or `{errors}`.
  * @param {() => unknown} [options.input] What the user has chosen in the dialog, or null while that is incomplete.
  * @param {number} [options.pause] For how long the input must stay the same before its dry run, in ms.
- * @param {(options: {dryRun?: boolean, signal?: AbortSignal}) => Promise<Fields>} options.run
- * @param {(outcome: Fields) => string} options.ondone It returns the text of the toast.
+ * @param {() => boolean} [options.isConfirmed] Whether the user has given what else the change needs.
+ * @param {(options: import("./api.js").WriteOptions, planned?: Fields) => Promise<Fields>} options.run The real run
+ *   also gets the result of the dry run.
+ * @param {(outcome: Fields, progress: import("./progress.js").Progress) => string | Promise<string>} options.ondone
+ *   It returns the text of the toast.
  */
-function confirmChange({ title, label, intro, input = () => true, pause = 0, run, ondone }) {
+function confirmChange({ title, label, intro, input = () => true, pause = 0, isConfirmed = () => true, run, ondone }) {
   let dryRunOf = null;
   const current = () => (dryRunOf && input() !== null ? dryRunOf(input()) : null);
   const errorsOf = (dryRun) => (dryRun?.error ? [dryRun.error.message] : (dryRun?.value?.errors ?? []));
@@ -70,15 +75,15 @@ function confirmChange({ title, label, intro, input = () => true, pause = 0, run
     };
   }
 
-  async function action() {
+  async function action(progress) {
     const planned = current().value;
-    const done = await run({});
+    const done = await run({ progress }, planned);
     for (const each of done.warnings) if (!planned.warnings.includes(each)) toast(capitalizedMessage(each), "warning");
-    return ondone(done);
+    return ondone(done, progress);
   }
 
-  const isReady = () => Boolean(current()?.value) && errorsOf(current()).length === 0;
-  confirmAction({ title, label, body: () => h(Body), isReady, action });
+  const isReady = () => Boolean(current()?.value) && errorsOf(current()).length === 0 && isConfirmed();
+  confirmUpdate({ title, label, body: () => h(Body), isReady, action });
 }
 
 /** Create a Submission, and return its status in the shape of a StackAction's. */
@@ -100,11 +105,15 @@ function deployedText(name, { revision, newRevision }) {
 
 /** Deploy the spec of a Submission. `ondeployed` gets the stack's `name` and `namespace`. */
 export function confirmDeploy(name, spec, ondeployed) {
+  const choices = { rehearse: false };
+  // A gateway of an earlier release refuses the field, so it is sent only if it is chosen.
+  const chosen = () => (choices.rehearse ? { ...spec, stack: { ...spec.stack, rehearse: true } } : spec);
+  const about = ": start the new revision on copies of the data, and deploy it only if it comes up there";
   confirmChange({
     title: `Deploy stack ${name}?`,
     label: "Deploy",
-    intro: () => null,
-    run: (options) => submitted(spec, options),
+    intro: () => spec.stack && checkbox(choices, "rehearse", h("strong", null, "Rehearse first"), about),
+    run: (options) => submitted(chosen(), options),
     ondone(done) {
       // A gateway of an earlier release does not name the stack.
       ondeployed({ name, namespace: done.namespace ?? done.objects.find((each) => each.namespace).namespace });
@@ -151,9 +160,17 @@ export function confirmHost(stack) {
 }
 
 export function confirmRollback(stack, revision) {
-  const { name } = stack.metadata;
-  const choices = { unmountVolumes: false };
-  const spec = () => ({ action: "Rollback", revision, ifRevision: stack.status.revision, ...choices });
+  const { name, namespace } = stack.metadata;
+  const choices = { unmountVolumes: false, withData: false };
+  const confirmation = nameConfirmation(name);
+  const spec = (planned) => ({
+    action: "Rollback",
+    revision,
+    ifRevision: stack.status.revision,
+    unmountVolumes: choices.unmountVolumes,
+    // The gateway refuses if the data would come from another checkpoint than this dialog has shown.
+    ...(choices.withData && { withData: true, ifCheckpoint: planned?.data.checkpoint }),
+  });
   const isAboutVolumes = (outcome) => outcome?.errors?.some((each) => each.includes("--unmount-volumes"));
   confirmChange({
     title: `Roll stack ${name} back to revision ${revision}?`,
@@ -163,15 +180,22 @@ export function confirmRollback(stack, revision) {
         "p",
         null,
         "The stack gets the files, variables, options and images of that revision. ",
-        "Volumes are kept, and their data does not go back.",
+        !choices.withData && "Volumes are kept, and their data does not go back.",
         isFromGit(stack) && [" Sync ", text(stack.status.git.sync), " then leaves it alone until a commit changes it."],
       ),
+      stack.status.checkpoints?.length > 0 &&
+        checkbox(choices, "withData", h("strong", null, "With data"), ": the volumes go back too, to a checkpoint"),
+      outcome?.data && [dataRollbackView(outcome.data), confirmation.field()],
       (choices.unmountVolumes || isAboutVolumes(outcome)) &&
         checkbox(choices, "unmountVolumes", withCode("Let services lose volumes (`--unmount-volumes`)")),
     ],
     input: () => choices,
-    run: (options) => act(stack, spec(), options),
-    ondone: (done) => deployedText(name, done),
+    isConfirmed: () => !choices.withData || confirmation.matches(),
+    run: (options, planned) => act(stack, spec(planned), options),
+    async ondone(done, progress) {
+      if (!done.restore) return deployedText(name, done);
+      return `${deployedText(name, done)}. ${await followRestore(namespace, done.restore.name, progress)}`;
+    },
   });
 }
 

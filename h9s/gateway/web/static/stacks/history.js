@@ -8,6 +8,7 @@ import { capitalized, listed } from "../core/format.js";
 import { NONE } from "../lists/columns.js";
 import { stackHref } from "./api.js";
 import { confirmRedeploy, confirmRollback, mayDeploy } from "./changes.js";
+import { checkpointsCard, keptClaimsCard } from "./checkpoints.js";
 
 const MOST_DIFFERENCES = 10;
 const OUTCOMES = { Up: { level: "ok", label: "Up" }, NotUp: { level: "warning", label: "Not up" } };
@@ -95,7 +96,7 @@ function noHistory({ metadata, status: { historyProblem } }) {
 
 export function historyTab(stack) {
   const { history, revision, rollbackRevision } = stack.status;
-  if (!history.length) return card({}, noHistory(stack));
+  if (!history.length) return [card({}, noHistory(stack)), checkpointsCard(stack)];
   // A rollback to the current revision takes back a change by hand.
   const canRollBack = history.length > 1 || rollbackRevision > 0;
   const rollBack = ({ number }) =>
@@ -130,5 +131,7 @@ export function historyTab(stack) {
         { class: "muted small" },
         "To roll back, your role must be allowed to deploy the stack and to read Secrets.",
       ),
+    checkpointsCard(stack),
+    keptClaimsCard(stack),
   ];
 }

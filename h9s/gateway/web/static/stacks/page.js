@@ -26,7 +26,9 @@ import { sizeOf } from "../lists/wording.js";
 import { serviceButtons, stackButtons } from "./actions.js";
 import { followStacks, healthIn, stackHref } from "./api.js";
 import { confirmHost, isFromGit, mayDeploy } from "./changes.js";
+import { failedRestoreNotice, keptClaimsCard } from "./checkpoints.js";
 import { differencesNotice, historyTab, rollbackButton, warningsCard } from "./history.js";
+import { refusalNotice, rehearsalNotice } from "./refusal.js";
 
 await useStyles(new URL("../styles/object.css", import.meta.url));
 await useStyles(new URL("../styles/stacks.css", import.meta.url));
@@ -129,7 +131,7 @@ function gitCard({ sync, commit, url, branch, folder, state, message, diagnosis 
 /** The services have the whole width, since a cause and an image are both long. */
 function summary(stack) {
   const { services, git } = stack.status;
-  const left = [warningsCard(stack), volumesCard(stack)];
+  const left = [warningsCard(stack), volumesCard(stack), keptClaimsCard(stack)];
   const right = [services.length > 0 && linksCard(stack), git && gitCard(git)];
   return [
     services.length > 0 && servicesCard(stack),
@@ -172,10 +174,16 @@ export function StackPage({ namespace, name }, signal) {
     const [tab] = offered.find(([path]) => path === route.segments[3]) ?? offered[0];
     const isLogs = tab === "logs";
     const advice = isUnwell(health) && nextStep(health, isLogs ? "" : stackHref(place, "logs"));
+    // The refusal has a notice of its own, which says more.
+    const isOnlyRefused = Boolean(stack.status.refusal) && health.label === "Update refused";
     return [
       error && notice("warning", "This may be out of date: ", text(error.message)),
       health.cause &&
+        !isOnlyRefused &&
         notice(health.level, h("p", null, text(health.cause)), advice, isUnwell(health) && rollbackButton(stack)),
+      failedRestoreNotice(stack),
+      rehearsalNotice(stack),
+      !isLogs && refusalNotice(stack, isOnlyRefused && nextStep(health)),
       !isLogs && differencesNotice(stack),
       tabs(
         "Parts of this stack",

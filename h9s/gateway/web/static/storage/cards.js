@@ -14,6 +14,7 @@ import { copiesOf } from "../lists/copies.js";
 import { sizeOf } from "../lists/wording.js";
 import { Target } from "../object/actions/target.js";
 import { sentence } from "./forms.js";
+import { groupRemark, keptRemark, withRemark } from "./origins.js";
 import { spaceView } from "./space.js";
 
 const MOVE_STEPS = {
@@ -102,10 +103,15 @@ function Volume(_, signal) {
     );
 }
 
-export const volumeCards = (claim) => [movesOf(claim).map(moveNotice), h(Volume, { key: "volume", claim })];
+export const volumeCards = (claim) => [
+  keptRemark(claim) && notice("info", keptRemark(claim)),
+  movesOf(claim).map(moveNotice),
+  h(Volume, { key: "volume", claim }),
+];
 
 export function snapshotsCard(claim) {
   const rows = ordersOf("ClaimSnapshot", claim);
-  const table = h(Table, { label: "Snapshots", rows, columns: [NAME, STATUS, ...SNAPSHOT_COLUMNS], pageSize: 10 });
+  const columns = [withRemark(NAME, groupRemark), STATUS, ...SNAPSHOT_COLUMNS];
+  const table = h(Table, { label: "Snapshots", rows, columns, pageSize: 10 });
   return rows.length > 0 && card({ title: "Snapshots", flush: true }, table);
 }

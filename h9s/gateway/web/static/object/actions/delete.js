@@ -12,6 +12,7 @@ import { request } from "../../core/api.js";
 import { query } from "../../core/async.js";
 import { h } from "../../core/dom.js";
 import { count, integer } from "../../core/format.js";
+import { groupLink, keptFrom } from "../../storage/origins.js";
 import { consequencesOf, losesData } from "./consequences.js";
 
 const SYSTEM_NAMESPACES = ["default", "h9s-system", "kube-node-lease", "kube-public", "kube-system"];
@@ -62,6 +63,15 @@ function explanation(target, { deleted, unseen, data, staying, users, creator })
     DATA.map(dataNotice),
     target.is("ClaimSnapshot") &&
       notice("error", "The files in this snapshot are deleted for good. The claim keeps its data."),
+    groupLink(target.object) &&
+      notice("warning", "It is a part of the group ", groupLink(target.object), ", which is then incomplete."),
+    keptFrom(target.object) &&
+      notice(
+        "warning",
+        "It may have the only copy of what was written to ",
+        text(keptFrom(target.object)),
+        " before its data went back.",
+      ),
     lastBackups(data.filter(({ fate }) => fate !== "kept").map(({ claim }) => claim)),
     group("Deleted with it", deleted),
     isDefinition(target) && h(DefinedObjects, { definition: target.object }),

@@ -14,6 +14,7 @@ import { linkTo, someLinks } from "../../lists/columns.js";
 import { nodesOf } from "../../lists/copies.js";
 import { classOf, isDefaultClass, runTime, scheduleText, sizeOf } from "../../lists/wording.js";
 import { keepersOf } from "../../storage/cards.js";
+import { groupLink } from "../../storage/origins.js";
 
 const NEEDS = [
   ["ConfigMap", "ConfigMaps"],
@@ -144,6 +145,7 @@ const FACTS = {
   PersistentVolumeClaim: (claim) => [...volume(claim), ["Volume", linkTo("PersistentVolume", claim.spec.volumeName)]],
   ClaimSnapshot: (snapshot) => [
     ["Claim", linkTo("PersistentVolumeClaim", snapshot.spec.claimName, snapshot.metadata.namespace)],
+    ["Group", groupLink(snapshot)],
     ["Kept on", plain(keepersOf(snapshot))],
     ["Size", snapshot.status?.sizeBytes && bytes(Number(snapshot.status.sizeBytes))],
   ],
