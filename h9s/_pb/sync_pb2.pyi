@@ -258,6 +258,7 @@ class SyncFolder(_message.Message):
     PART_OF_FIELD_NUMBER: _builtins.int
     UNSET_VARIABLES_FIELD_NUMBER: _builtins.int
     AWAITS_REQUEST_FIELD_NUMBER: _builtins.int
+    INCONCLUSIVE_REHEARSALS_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """Relative to `spec.path`."""
     state: _builtins.str
@@ -275,7 +276,11 @@ class SyncFolder(_message.Message):
     part_of: _builtins.str
     """The folder whose stack includes or mounts it, or once did."""
     awaits_request: _builtins.bool
-    """It has failed in a step that stops its services, so only a request or a commit tries it again."""
+    """Only a request or a commit tries it again, because it has failed in a step that stops its services, or would be
+    refused again.
+    """
+    inconclusive_rehearsals: _builtins.int
+    """How many rehearsals of its present files have ended without a verdict."""
     @_builtins.property
     def stack(self) -> Global___SyncObject:
         """The stack that was deployed or taken over. Not set for manifests."""
@@ -330,10 +335,11 @@ class SyncFolder(_message.Message):
         part_of: _builtins.str = ...,
         unset_variables: _abc.Iterable[_builtins.str] | None = ...,
         awaits_request: _builtins.bool = ...,
+        inconclusive_rehearsals: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_request", b"awaits_request", "changes", b"changes", "commit", b"commit", "deployed_commit", b"deployed_commit", "fingerprint", b"fingerprint", "inputs", b"inputs", "message", b"message", "objects", b"objects", "orphan_services", b"orphan_services", "orphans", b"orphans", "part_of", b"part_of", "parts", b"parts", "path", b"path", "stack", b"stack", "state", b"state", "unset_variables", b"unset_variables", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_request", b"awaits_request", "changes", b"changes", "commit", b"commit", "deployed_commit", b"deployed_commit", "fingerprint", b"fingerprint", "inconclusive_rehearsals", b"inconclusive_rehearsals", "inputs", b"inputs", "message", b"message", "objects", b"objects", "orphan_services", b"orphan_services", "orphans", b"orphans", "part_of", b"part_of", "parts", b"parts", "path", b"path", "stack", b"stack", "state", b"state", "unset_variables", b"unset_variables", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

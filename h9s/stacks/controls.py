@@ -24,6 +24,7 @@ from h9s.api.stacks.stack_labels import (
     ON_FAILURE,
     ROLLBACK,
     ROLLBACK_LOG,
+    ROLLBACK_ONCE,
     ROLLED_BACK,
     dependencies,
     is_proxy,
@@ -258,9 +259,7 @@ def _watched_again(outcome: Outcome, before: Workload) -> Outcome:
         return outcome
     changed = copy.deepcopy(changed)
     changed.metadata.annotations[ROLLBACK] = ON_FAILURE
-    # A rollback with data also takes back services without `failure_action`, which have no time to be
-    # watched.
-    if not (isinstance(changed, Deployment) and changed.spec.min_ready_seconds):
+    if changed.metadata.annotations.pop(ROLLBACK_ONCE, None):
         del changed.metadata.annotations[ROLLBACK]
     changed.metadata.annotations.pop(ROLLBACK_LOG, None)
     return outcome._replace(changed=changed)

@@ -183,7 +183,14 @@ def rollback_advice(stack: Stack, snapshot: Snapshot) -> str:
 def _rollback_advice(stack: Stack, standing: Standing, snapshot: Snapshot) -> str:
     record, gap = standing.record, standing.gap
     command = f"howbectl stack rollback {stack.arguments}"
-    restorable = data_standing.restorable_revision(record, gap, _of_stack(SnapshotGroup, stack, snapshot))
+    groups = _of_stack(SnapshotGroup, stack, snapshot)
+    if data_standing.is_restored_by_itself(standing.latest, groups):
+        return (
+            f"h9s rolls back the data of revision {standing.latest.number} too, as x-h9s-update.on_failure"
+            f" asks: `howbectl stack checkpoints {stack.arguments}` shows how far that is, and where the"
+            " replaced data is kept"
+        )
+    restorable = data_standing.restorable_revision(record, gap, groups)
     if restorable and data_standing.crashes_on_newer_data(record, gap, _of_stack(Pod, stack, snapshot)):
         revision, group = restorable
         return (

@@ -22,7 +22,7 @@ from h9s.api.objects import object_name
 from h9s.api.stacks import syncs
 from h9s.api.stacks.held_routes import released
 from h9s.api.stacks.stack_history import COMPARED_KINDS, REDEPLOY, ROLL_BACK, differences
-from h9s.api.stacks.stack_labels import NEW_IMAGE, ROLLBACK, ROLLBACK_LOG
+from h9s.api.stacks.stack_labels import NEW_IMAGE, ROLLBACK, ROLLBACK_FROM, ROLLBACK_LOG, ROLLBACK_ONCE
 from h9s.api.stacks.stopped_services import is_stopped
 from h9s.api.workloads.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS
 from h9s.api.workloads.pod_templates import REVISION_ANNOTATION
@@ -40,7 +40,8 @@ if TYPE_CHECKING:
 _UNSTEADY = ("Job", "Namespace", "PersistentVolume", "PersistentVolumeClaim", "Pod")
 #: Annotations that tools and controllers write. They are left out of the digest.
 _BOOKKEEPING = (
-    *(LAST_APPLIED, REVISION_ANNOTATION, ROLLBACK, ROLLBACK_LOG, syncs.ORIGIN),
+    *(LAST_APPLIED, REVISION_ANNOTATION, syncs.ORIGIN),
+    *(ROLLBACK, ROLLBACK_FROM, ROLLBACK_LOG, ROLLBACK_ONCE),
     *(CONFIG_CHANGE, CONFIG_VERSIONS, NEW_IMAGE, "kubectl.kubernetes.io/restartedAt"),
 )
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import random
 import uuid
 from collections.abc import AsyncIterator, Iterator
@@ -162,3 +163,36 @@ async def test_a_slow_download_shows_its_progress_while_the_old_pods_run(shop: S
         shop.registry.switch("on")
     assert deploying.result().code == 0, deploying.result().err
     assert await shop.version() == 2
+
+
+#: Version 2 damages the data and exits. No version starts on damaged data.
+_SCRIPT = "test ! -e /data/damage; if grep 2 /version; then touch /data/damage; exit 2; fi; sleep 9999"
+MIGRATES = ["sh", "-ec", _SCRIPT]
+
+
+async def test_a_rollback_of_the_stack_does_not_end_on_the_version_that_was_rolled_back(shop):
+    await shop.publish("good", 1)
+    await shop.publish("bad", 2)
+    keys = {"command": MIGRATES, "deploy": {"update_config": {"failure_action": "rollback"}}}
+    assert (await shop.deploy("good", **keys)).code == 0
+    done = await shop.deploy("bad", **keys)
+    assert (done.code, "the update was rolled back" in done.err) == (1, True), done.err
+    await shop.until_printed("may not read data that the newer one has changed", "why", f"stack/{shop.name}")
+
+    done = await shop.run("stack", "rollback", shop.name, "--with-data", "-y")
+    assert done.code == 0, done.out + done.err
+    assert await shop.version() == 1
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root enforces network policies")
+async def test_an_image_that_has_failed_its_rehearsal_is_not_taken_unasked(shop):
+    await shop.publish("stable", 1)
+    assert (await shop.deploy("stable", command=MIGRATES)).code == 0
+    before = await shop.pods()
+    await shop.publish("stable", 2)
+    done = await shop.deploy("stable", "--pull", "--rehearse-only", command=MIGRATES)
+    assert (done.code, "service db: in the rehearsal" in done.err) == (1, True), done.err
+
+    done = await shop.deploy("stable", command=MIGRATES)
+    assert (done.code, "the last update did not pass its rehearsal" in done.err) == (1, True), done.err
+    assert await shop.pods() == before

@@ -196,6 +196,7 @@ AREAS_OF_SUBJECT: Mapping[str, str] = {
     "backup snapshot restore restored": "backups",
     "access auth": "access",
     "checkpoints rehearsal updating group_job group_restore": "backups updates",
+    "pull": "backups images updates",
     "client_address": "network firewalls",
     "cluster_network load_balancer virtual_ip path_probe": "network",
     "docker_view": "access own-proxy",

@@ -41,7 +41,7 @@ def test_help_needs_no_network(command: str, tmp_path: Path):
     shutil.copy(ROOT / "scripts" / script, tmp_path)
     (tmp_path / "_environment.sh").write_text(_ENVIRONMENT)
     (tmp_path / "_network.sh").write_text(_NETWORK)
-    for name in ("_browser.sh", "_backups.sh", "_docker.sh"):
+    for name in ("_browser.sh", "_backups.sh", "_compose.sh", "_docker.sh"):
         shutil.copy(ROOT / "scripts" / name, tmp_path)
 
     def run(*words: str) -> subprocess.CompletedProcess[str]:

@@ -8,8 +8,8 @@ from playwright.sync_api import expect
 
 from tests.waiting import block_until
 from tests.web.locators import confirm, section, submit
+from tests.web.stack_editor import RUNNING, click, deploy, editor, review
 from tests.web.support import HOSTILE, check_accessibility, check_no_markup, deployment, hello_pod, manifest
-from tests.web.test_stack_editor import RUNNING, click, deploy, editor, review
 from tests.web.volumes import needs_root, note_of, own_objects
 
 WITH_VOLUME = RUNNING + "    volumes: ['data:/mnt']\nvolumes: {data: }\n"

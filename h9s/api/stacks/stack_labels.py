@@ -62,6 +62,10 @@ PULL_SUFFIX, STILL_PULLING = "/pull", "pulling"
 ROLLBACK, ROLLED_BACK = "h9s.io/rollback", "done: "
 #: On a Deployment that was rolled back: POD/CONTAINER, if the crash of that container was the cause.
 ROLLBACK_LOG = "h9s.io/rollback-log"
+#: On a Deployment: the last of its revisions that was rolled back. No automatic rollback returns to it.
+ROLLBACK_FROM = "h9s.io/rollback-from"
+#: On a workload: `true` if a rollback with data has taken it back, although it does not ask for rollbacks.
+ROLLBACK_ONCE = "h9s.io/rollback-once"
 #: On a Service: `true` forwards every port of its cluster IP to the same port of an endpoint.
 ALL_PORTS = "h9s.io/all-ports"
 #: The name and number of the port that such a Service lists if it knows none, since it must list one.

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import asyncio
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -65,7 +67,8 @@ async def run_deploy(client: Client, request: DeployRequest, output: Output) -> 
 
     if output.question is not None:
         return await output.question.answer(client, planned_steps)
-    with showing_last_lines():
+    history = f"`howbectl stack history {stack.arguments}`"
+    with showing_last_lines(), _if_interrupted(f"the deploy is cancelled, unless {history} already shows it"):
         result = await run(request)
     if request.rehearse_only:
         return 0
@@ -76,8 +79,19 @@ async def run_deploy(client: Client, request: DeployRequest, output: Output) -> 
             f"services that the files do not have stay without --prune: {', '.join(result.orphans)}"
         )
     if not (request.dry_run or output.detach):
-        await _wait(client, stack, result, output)
+        with _if_interrupted(f"the update goes on: see `howbectl stack ps {stack.arguments}`"):
+            await _wait(client, stack, result, output)
     return 0
+
+
+@contextmanager
+def _if_interrupted(consequence: str) -> Iterator[None]:
+    """Say what becomes of the deploy if the user presses Ctrl-C during the block."""
+    try:
+        yield
+    except (asyncio.CancelledError, KeyboardInterrupt):
+        print_warning(f"interrupted; {consequence}")
+        raise
 
 
 def _print_result(request: DeployRequest, result: DeployResult) -> None:

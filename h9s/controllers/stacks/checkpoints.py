@@ -31,7 +31,7 @@ from typing import ClassVar
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2
-from h9s._pb.apps_pb2 import Deployment, ReplicaSet
+from h9s._pb.apps_pb2 import ReplicaSet
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
 from h9s.api import conditions
@@ -43,13 +43,13 @@ from h9s.api.stacks.stack_history import KEPT_REVISIONS
 from h9s.api.stacks.stopped_services import stopped
 from h9s.api.volumes import snapshot_groups, snapshots
 from h9s.api.volumes.snapshot_groups import NOT_UP, ROLLED_BACK, UNKNOWN, UP
-from h9s.api.workloads.pod_templates import TEMPLATE_HASH_LABEL
 from h9s.client import operations
 from h9s.clock import now_timestamp, seconds_of
 from h9s.controllers.cluster import stack_keys
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote, earliest
 from h9s.controllers.stacks import update_outcomes
+from h9s.controllers.stacks.rollback import returned_to
 from h9s.controllers.stacks.update_outcomes import Failure, UpdatedStack
 
 #: How long an update is watched for a failure, unless one of its tasks is still running.
@@ -221,18 +221,11 @@ def _take_back(group: SnapshotGroup, failure: Failure, state: CheckpointState) -
     for deployment in state.stack.deployments:
         if deployment.metadata.name in previous:
             earlier = state.replica_sets.get(previous[deployment.metadata.name])
-            changed = stopped(deployment) if earlier is None else _with_template_of(deployment, earlier)
+            changed = stopped(deployment) if earlier is None else returned_to(deployment, earlier)
             yield operations.update(_marked(changed, failure))
     for job in filter(state.stack.is_renewed, state.stack.jobs):
         has_ended = any(conditions.is_true(job.status.conditions, each) for each in _JOB_ENDS)
         yield operations.update(_marked(job if has_ended else stopped(job), failure))
-
-
-def _with_template_of(deployment: Deployment, replica_set: ReplicaSet) -> Deployment:
-    changed = copy.deepcopy(deployment)
-    changed.spec.template.CopyFrom(replica_set.spec.template)
-    changed.spec.template.metadata.labels.pop(TEMPLATE_HASH_LABEL, None)
-    return changed
 
 
 def _marked(workload: ApiObject, failure: Failure) -> ApiObject:
@@ -240,6 +233,10 @@ def _marked(workload: ApiObject, failure: Failure) -> ApiObject:
     annotations = changed.metadata.annotations
     is_cause = update_outcomes.service_of(workload) == failure.service
     cause = failure.cause if is_cause else f"service {failure.service} has failed: {failure.cause}"
+    if stack_labels.ROLLBACK not in annotations:
+        annotations[stack_labels.ROLLBACK_ONCE] = "true"
+    elif annotations[stack_labels.ROLLBACK] == stack_labels.ON_FAILURE:
+        annotations.pop(stack_labels.ROLLBACK_ONCE, None)
     annotations[stack_labels.ROLLBACK] = stack_labels.ROLLED_BACK + cause
     annotations.pop(stack_labels.ROLLBACK_LOG, None)
     if failure.log:

@@ -34,7 +34,8 @@ def decide(
     """If the update has failed, restore the template of the previous revision.
 
     The same commit changes the annotation that asks for rollbacks from `on-failure` to `done: CAUSE`, so the
-    rollback is not itself taken back. `own` are the pods of the ReplicaSets.
+    rollback is not itself taken back. Nor is it after a deploy has renewed the annotation: no rollback
+    returns to a revision that has failed. `own` are the pods of the ReplicaSets.
     """
     new = revisions.find_new(deployment, replica_sets)
     old = [each for each in replica_sets if each is not new]
@@ -46,6 +47,9 @@ def decide(
         return NOTHING_TO_DO
     # The update is complete.
     if progress.reason == status.NEW_REPLICA_SET_AVAILABLE:
+        return NOTHING_TO_DO
+    previous = revisions.revision_of(max(old, key=revisions.revision_of))
+    if deployment.metadata.annotations.get(stack_labels.ROLLBACK_FROM) == str(previous):
         return NOTHING_TO_DO
     problems = (problem for pod in own if is_controlled_by(pod, new) for problem in _problems(pod))
     cause, crashed_container = next(problems, ("", ""))
@@ -62,14 +66,25 @@ def _rollback(
     crashed_container: str = "",
 ) -> Decision:
     """Return the decision that restores the template of the latest among the `old` ReplicaSets."""
-    changed = copy.deepcopy(deployment)
-    changed.spec.template.CopyFrom(max(old, key=revisions.revision_of).spec.template)
-    changed.spec.template.metadata.labels.pop(TEMPLATE_HASH_LABEL, None)
+    changed = returned_to(deployment, max(old, key=revisions.revision_of))
+    changed.metadata.annotations.pop(stack_labels.ROLLBACK_ONCE, None)
     changed.metadata.annotations[stack_labels.ROLLBACK] = stack_labels.ROLLED_BACK + cause
     changed.metadata.annotations.pop(stack_labels.ROLLBACK_LOG, None)
     if crashed_container:
         changed.metadata.annotations[stack_labels.ROLLBACK_LOG] = crashed_container
     return Decision((operations.update(changed),), (EventNote(deployment, "Warning", "RolledBack", cause),))
+
+
+def returned_to(deployment: apps_pb2.Deployment, earlier: apps_pb2.ReplicaSet) -> apps_pb2.Deployment:
+    """Return the Deployment with the template of an earlier ReplicaSet. It notes the revision that has
+    failed, unless the rollout had not begun."""
+    changed = copy.deepcopy(deployment)
+    changed.spec.template.CopyFrom(earlier.spec.template)
+    changed.spec.template.metadata.labels.pop(TEMPLATE_HASH_LABEL, None)
+    failed = deployment.metadata.annotations.get(revisions.REVISION_ANNOTATION)
+    if failed and failed != str(revisions.revision_of(earlier)):
+        changed.metadata.annotations[stack_labels.ROLLBACK_FROM] = failed
+    return changed
 
 
 def _problems(pod: core_pb2.Pod) -> Iterable[tuple[str, str]]:

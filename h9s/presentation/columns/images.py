@@ -2,12 +2,22 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from h9s._pb import image_pins_pb2, image_pulls_pb2, images_pb2
-from h9s.api.images.image_pulls import standing_of
 from h9s.api.images.loaded_images import platforms_text, size_text
 from h9s.presentation.columns.column import AGE, NAME, Column, joined
+
+if TYPE_CHECKING:
+    from h9s.api.images.image_pulls import Standing
+
+
+def _standing_of(pull: image_pulls_pb2.ImagePull) -> Standing:
+    # This is imported late, because every `howbectl get` loads the columns, and few show ImagePulls.
+    from h9s.api.images.image_pulls import standing_of
+
+    return standing_of(pull)
+
 
 COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     images_pb2.LoadedImage: (
@@ -27,9 +37,9 @@ COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     image_pulls_pb2.ImagePull: (
         NAME,
         Column("Workload", lambda pull: f"{pull.spec.workload_kind.lower()}/{pull.spec.workload_name}"),
-        Column("State", lambda pull: standing_of(pull).state),
+        Column("State", lambda pull: _standing_of(pull).state),
         Column("Nodes", lambda pull: joined((*pull.status.nodes, *pull.status.standby_nodes))),
         AGE,
-        Column("Message", lambda pull: standing_of(pull).text),
+        Column("Message", lambda pull: _standing_of(pull).text),
     ),
 }

@@ -19,13 +19,16 @@ from typing import TYPE_CHECKING
 
 from h9s.api.kinds import ApiObject
 from h9s.api.stacks import syncs
+from h9s.api.stacks.updates import REHEARSAL
 from h9s.compose import Deployed
+from h9s.errors import RefusedError
 from h9s.stacks.deploying import converting
 from h9s.stacks.deploying.converting import Converted
 from h9s.stacks.deploying.existing import Author, Existing
 from h9s.stacks.deploying.request import Caller, DeployRequest
 from h9s.stacks.members import Workload, service_of, services_in
-from h9s.stacks.new_images import current_marks, find_new_images, with_marks
+from h9s.stacks.new_images import NewImages, current_marks, find_new_images, with_marks
+from h9s.stacks.updating.refusals import read_stack_update
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -132,12 +135,29 @@ class Preparation:
             pull=request.pull,
         )
         if not request.pull:
+            await self._require_no_rejected_image(found, converted)
             for warning in found.changes():
                 reporter.warn(warning)
         if not request.dry_run:
             for warning in found.doubts():
                 reporter.warn(warning)
         return found.marks
+
+    async def _require_no_rejected_image(self, found: NewImages, converted: Converted) -> None:
+        """Refuse to take a new image unasked while the last update has failed its rehearsal. That update has
+        probably pulled the image, and so has moved the tag on the node."""
+        request, policy = self.request, converted.conversion.update_policy
+        if not found.nodes or request.rehearse or request.rehearse_only or policy.rehearse:
+            return
+        last = await read_stack_update(self.client, request.stack)
+        if last is None or last.spec.refusal.step != REHEARSAL:
+            return
+        service, node = min(found.nodes.items())
+        raise RefusedError(
+            f"stack {request.stack.name} was not changed: the tag of service {service} means another image on"
+            f" node {node}, and the last update did not pass its rehearsal. Deploy with --rehearse to try the"
+            " image again, or with --pull to take it without a rehearsal"
+        )
 
     def _with_origin(self, obj: ApiObject) -> ApiObject:
         """Return a workload from Git with the annotation that names its commit. That restarts no pod."""

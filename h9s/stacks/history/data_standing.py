@@ -45,6 +45,12 @@ def _about(stack: Stack, group: SnapshotGroup) -> Iterator[str]:
         yield f"the update has failed: {known.message}"
 
 
+def is_restored_by_itself(latest: StackRevision, groups: Sequence[SnapshotGroup]) -> bool:
+    """Return whether the cluster has begun to restore the checkpoint of the last revision."""
+    group = snapshot_groups.find_checkpoint(groups, latest.checkpoint)
+    return group is not None and group.status.checkpoint.restores > 0
+
+
 def restorable_revision(
     record: StackHistory, gap: Sequence[Difference], groups: Sequence[SnapshotGroup]
 ) -> tuple[StackRevision, SnapshotGroup] | None:

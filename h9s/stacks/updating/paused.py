@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, TypeVar
 
 from h9s._pb import api_pb2
@@ -13,7 +13,7 @@ from h9s.api.volumes import snapshots
 from h9s.client import operations
 from h9s.client.objects.served_objects import list_if_visible
 from h9s.concurrency.time_limit import time_limit
-from h9s.errors import H9sError, RefusedError
+from h9s.errors import ConflictError, H9sError, RefusedError
 from h9s.stacks.members import Stack
 
 if TYPE_CHECKING:
@@ -40,15 +40,23 @@ async def deleted_unless_resumed(client: Client, created: P) -> AsyncIterator[No
     try:
         yield
     finally:
-        metadata = created.metadata
         try:
             async with time_limit(_CLEAN_UP_SECONDS):
-                current, _ = await client.look_up(type(created), metadata.name, metadata.namespace)
-                # A commit that has timed out may still arrive, and then makes this deletion fail.
-                if current is not None and current.metadata.uid == metadata.uid and current.spec.paused:
-                    await client.commit([operations.delete_unchanged(current)])
+                await _delete_if_paused(client, created)
         except (H9sError, TimeoutError) as error:
-            logger.info("%s is left to the controller: %r", metadata.name, error)
+            logger.info("%s is left to the controller: %r", created.metadata.name, error)
+
+
+async def _delete_if_paused(client: Client, created: P) -> None:
+    metadata = created.metadata
+    while True:
+        current, _ = await client.look_up(type(created), metadata.name, metadata.namespace)
+        if current is None or current.metadata.uid != metadata.uid or not current.spec.paused:
+            return
+        # The deletion fails if the status has moved on, or if a commit that had timed out has resumed it.
+        with suppress(ConflictError):
+            await client.commit([operations.delete_unchanged(current)])
+            return
 
 
 async def resume_operation(client: Client, paused: P) -> api_pb2.Operation:

@@ -22,9 +22,14 @@ def test_only_a_rehearsal_without_a_verdict_is_tried_again(site):
     commit = site.push({f"{name}/compose.yaml": stack(environment={"A": "b"})}, code=1)
     assert "does not enforce network policies" in record()["message"]
     assert f"Commit {commit[:10]} of sync {name} was refused" in site.run(f"why stack/{name} -n {name}", None)
-    first = refused_at()
+    for prune in (True, False, True, False):
+        last = refused_at()
+        site.run_without_request(prune=prune)
+        assert refused_at() != last
+    assert "5 rehearsals have had no verdict" in record()["warnings"][-1]
+    last = refused_at()
     site.run_without_request(prune=True)
-    assert refused_at() != first
+    assert refused_at() == last
 
     site.push({f"{name}/compose.yaml": stack(environment={"DB_HOST": "db.example.com"})}, code=1)
     assert "service web: a rehearsal would mean nothing" in record()["message"]

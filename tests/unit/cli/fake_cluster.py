@@ -6,6 +6,7 @@ import asyncio
 import copy
 import random
 from collections.abc import AsyncGenerator, Callable
+from dataclasses import dataclass
 from typing import Any
 
 from google.protobuf.message import Message
@@ -247,9 +248,22 @@ def _play(steps: list[Callable[[], None]], turns: int) -> None:
     if turns:
         loop.call_soon(_play, steps, turns - 1)
         return
-    steps[0]()
-    if steps[1:]:
-        loop.call_later(_PAUSE, _play, steps[1:], _TURNS)
+    is_awaited = isinstance(steps[0], Until) and not steps[0].condition()
+    if not is_awaited:
+        steps[0]()
+        steps = steps[1:]
+    if steps:
+        loop.call_later(_PAUSE, _play, steps, _TURNS)
+
+
+@dataclass(frozen=True)
+class Until:
+    """A step that holds the later ones back until its condition is true."""
+
+    condition: Callable[[], object]
+
+    def __call__(self) -> None:
+        pass
 
 
 def interrupt() -> None:

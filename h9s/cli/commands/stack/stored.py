@@ -46,7 +46,7 @@ _deploy_options = combined(
 @click.option(
     "--with-data", is_flag=True, help="Also give the volumes the content that the revision left in them."
 )
-@click.option("--yes", is_flag=True, help="With --with-data, do not ask for confirmation.")
+@click.option("-y", "--yes", is_flag=True, help="With --with-data, do not ask for confirmation.")
 @_deploy_options
 def rollback_command(
     session: Session,

@@ -27,9 +27,9 @@ from h9s.cli.completion import complete_nodes
 from h9s.cli.errors import print_warning
 from h9s.cli.options import group, pass_session, timeout_option
 from h9s.cli.session import Session
-from h9s.client.objects.served_objects import get_object
+from h9s.client.objects.served_objects import get_object, list_if_visible
 from h9s.clock import now_timestamp
-from h9s.errors import CommandError, ForbiddenError
+from h9s.errors import CommandError, ForbiddenError, NotFoundError
 from h9s.presentation.columns.snapshots import size_of
 from h9s.syntax.control_characters import printable
 from h9s.syntax.suggestions import suggestion
@@ -124,9 +124,7 @@ def restore(session: Session, snapshot: str, claim: str | None, node: str, every
     snapshot = snapshot.removeprefix("snapshot/")
 
     async def work(client: Client) -> ClaimRestore:
-        destination = (
-            claim or (await get_object(client, ClaimSnapshot, snapshot, session.namespace)).spec.claim_name
-        )
+        destination = claim or await _claim_of(client, snapshot, session.namespace)
         spec = ClaimRestoreSpec(snapshot_name=snapshot, claim_name=_claim_name(destination), node_name=node)
         try:
             active_pods = filter(pods.is_active, (await client.list(Pod, session.namespace)).items)
@@ -143,6 +141,20 @@ def restore(session: Session, snapshot: str, claim: str | None, node: str, every
     done = session.run(work)
     _warn_of(done)
     click.echo(f"persistentvolumeclaim/{done.spec.claim_name} restored on {done.status.node_name}")
+
+
+async def _claim_of(client: Client, snapshot: str, namespace: str) -> str:
+    """Return the claim that a snapshot was taken of. Raises CommandError if a group has that name instead."""
+    try:
+        return (await get_object(client, ClaimSnapshot, snapshot, namespace)).spec.claim_name
+    except NotFoundError:
+        from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
+
+        if any(
+            each.metadata.name == snapshot for each in await list_if_visible(client, SnapshotGroup, namespace)
+        ):
+            raise CommandError(f"{snapshot} is a group of snapshots: add --all to restore it") from None
+        raise
 
 
 @volume_command.command("copy")

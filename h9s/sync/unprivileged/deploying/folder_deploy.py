@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from h9s.api.managed_fields.steps import Action
 from h9s.api.stacks import syncs
+from h9s.api.stacks.updates import REHEARSAL
 from h9s.client.client import Client
 from h9s.errors import RefusedError
 from h9s.stacks.synced_objects import entry_of
@@ -23,6 +24,9 @@ from h9s.sync.unprivileged.deploying.records import set_owned
 from h9s.sync.unprivileged.deploying.run_state import RunState
 from h9s.sync.unprivileged.deploying.second_copies import ExistingStacks, require_no_second_copy
 from h9s.sync.unprivileged.deploying.stack_folder import StackFolder
+
+#: Each rehearsal copies the stack's data and runs it a second time, so it is not repeated for ever.
+_MAX_INCONCLUSIVE_REHEARSALS = 5
 
 
 async def deploy_folder(
@@ -113,8 +117,7 @@ async def _deploy_stack(client: Client, state: RunState, due: DueFolder, content
     try:
         deployed = await content.deploy(client, prune=state.prunes, if_revision=expected_revision)
     except UpdateRefusedError as error:
-        # The same files would be refused again, so only a request or a commit that changes them tries again.
-        record.awaits_request = error.is_final
+        _limit_retries(due, error)
         raise
 
     set_owned(record, deployed.objects, content.entry)
@@ -134,3 +137,18 @@ async def _deploy_stack(client: Client, state: RunState, due: DueFolder, content
     await content.overwrite(client, deployed.to_overwrite)
     record.awaits_request = False
     due.finish(syncs.SYNCED)
+
+
+def _limit_retries(due: DueFolder, error: UpdateRefusedError) -> None:
+    """Leave the next attempt to a request or a commit, if the same files would probably be refused again."""
+    record = due.record
+    record.awaits_request = error.is_final
+    if error.is_final or error.refusal.step != REHEARSAL:
+        return
+    record.inconclusive_rehearsals += 1
+    if record.inconclusive_rehearsals >= _MAX_INCONCLUSIVE_REHEARSALS:
+        record.awaits_request = True
+        due.reporter.warn(
+            f"{record.inconclusive_rehearsals} rehearsals have had no verdict, so only a new commit or"
+            " `howbectl sync now` starts another one"
+        )

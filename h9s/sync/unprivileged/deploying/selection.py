@@ -91,6 +91,7 @@ class Selection:
         record = self.state.records[folder.path]
         if reason is _Reason.CHANGED:
             _note_revision(record, history)
+            record.inconclusive_rehearsals = 0
         elif history is not None and (rollback := rollback_since(history, record.stack.revision)):
             self._leave_alone(record, rollback)
             return

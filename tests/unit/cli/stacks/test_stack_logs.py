@@ -13,7 +13,7 @@ from h9s.cli.stacks.containers import Numbering
 from h9s.errors import ForbiddenError, InvalidError, UnavailableError
 from tests.builders.metadata import START
 from tests.unit.cli.conftest import Howbectl
-from tests.unit.cli.fake_cluster import FakeCluster, interrupt
+from tests.unit.cli.fake_cluster import FakeCluster, Until, interrupt
 from tests.unit.cli.stacks.shop import replica, workload
 
 
@@ -189,7 +189,10 @@ def test_follow_goes_on_with_restarts_and_new_pods(shop: FakeCluster, howbectl: 
 def test_follow_with_an_index_moves_to_the_replacement(shop: FakeCluster, howbectl: Howbectl) -> None:
     shop.logs["web-new", "web"] = [[line("replaced", 1)]]
     shop.while_watched(
-        lambda: shop.put(replica("web-new", age=1)), lambda: shop.remove(replica("web-z")), interrupt
+        lambda: shop.put(replica("web-new", age=1)),
+        lambda: shop.remove(replica("web-z")),
+        Until(lambda: not shop.logs["web-new", "web"]),
+        interrupt,
     )
     result = howbectl("stack logs shop web -f --index 1")
     assert (result.lines, result.exit_code) == (["web-1  | old", "web-1  | new", "web-1  | replaced"], 130)

@@ -46,3 +46,36 @@ def test_only_a_failure_during_the_update_restores_the_template(reason, crashes,
         (each.spec.template.spec.containers[0].image, each.metadata.annotations["h9s.io/rollback"])
         for each in written
     ] == ([("web:1", f"done: {cause}")] if cause else [])
+
+
+def failing_rollout(web, replica_sets):
+    """Do what the Deployment controller does for the present template, and let its pod crash. Return the
+    Deployment as the rollback leaves it."""
+    new = revisions.find_new(web, replica_sets)
+    if new is None:
+        replica_sets.append(new := revisions.new_replica_set(web))
+        new.metadata.uid = new.metadata.name
+    if revisions.revision_of(new) != (last := max(map(revisions.revision_of, replica_sets))) or not last:
+        new.metadata.annotations[revisions.REVISION_ANNOTATION] = str(last + 1)
+    web.metadata.annotations[revisions.REVISION_ANNOTATION] = str(revisions.revision_of(new))
+    del web.status.conditions[:]
+    message = MESSAGES["ReplicaSetUpdated"].format(new.metadata.name)
+    web.status.conditions.add(type="Progressing", reason="ReplicaSetUpdated", message=message)
+    pod = core_pb2.Pod()
+    pod.metadata.owner_references.append(new_controller_ref(new))
+    pod.status.container_statuses.add(name="web").last_state.terminated.exit_code = 3
+    for operation in decide(web, replica_sets, [pod]).operations:
+        return apps_pb2.Deployment.FromString(operation.object.value)
+    return web
+
+
+def test_no_rollback_returns_to_a_version_that_was_rolled_back():
+    replica_sets: list[apps_pb2.ReplicaSet] = []
+    web, outcomes = apps_pb2.Deployment(), []
+    web.spec.template.spec.containers.add(name="web")
+    # The good version crashes too, on the data that the bad one has left.
+    for image in ("web:good", "web:bad", "web:good", "web:worse", "web:good", "web:bad"):
+        web.spec.template.spec.containers[0].image = image
+        web = failing_rollout(web, replica_sets)
+        outcomes.append(web.spec.template.spec.containers[0].image)
+    assert outcomes == ["web:good"] * 6
