@@ -101,6 +101,9 @@ class ClaimUsers:
         freeze, now = Freeze(), self._context.clock.monotonic
         async with self._held(claims, Hold.FROZEN) as namespace:
             ids = await self._running(claims)
+            if not ids:
+                yield freeze
+                return
             if self._leftovers.intersection(ids):
                 raise RuntimeFailureError(_NOT_THAWED)
             async with self._with_thaw_timer(namespace, ids, seconds) as began:
@@ -108,7 +111,7 @@ class ClaimUsers:
                     self._note(container_id).touch()
                 pausing = asyncio.gather(*map(self._pause, ids), return_exceptions=True)
                 try:
-                    async with self._limited(began, seconds if ids else None):
+                    async with self._limited(began, seconds):
                         errors = await shielded(pausing)
                         failure = next(filter(None, errors), None)
                         if failure is not None:
@@ -189,6 +192,14 @@ class ClaimUsers:
             if not (pod.sandboxes or pod.running):
                 return
             await asyncio.sleep(_STOP_CHECK_SECONDS)
+
+    def has_ready_pod(self, claim: ClaimKey) -> bool:
+        """Return whether a pod of this node uses the claim, is ready, and is not being deleted."""
+        for worker in self._users(claim):
+            pod = self._context.desired.get(worker.uid)
+            if pod is not None and pods.is_ready(pod) and not pod.metadata.HasField("deletion_timestamp"):
+                return True
+        return False
 
     def require_restartable(self, claim: ClaimKey) -> None:
         """Raise RefusedError if a pod uses the claim that may not start again after a stop."""

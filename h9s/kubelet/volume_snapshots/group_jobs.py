@@ -5,7 +5,8 @@ One job takes all of the group's volumes on this node:
 
 1. It stages each volume while the pods run, and leaves out those that are not cheap.
 2. When the group is Freezing, it freezes the pods, waits for the other nodes, takes the volumes, and thaws.
-3. It writes the archives of the group's ClaimSnapshots.
+3. It writes the archives of the group's ClaimSnapshots. Pods that an update has replaced get a head start,
+   because they would otherwise have to share the disk with that work while their service is down.
 
 What was taken exists only for as long as the job runs. So a howbelet that was restarted after step 2 has
 begun reports the volumes as failed. It must not take them again, because the pods have written since.
@@ -43,6 +44,7 @@ from h9s.concurrency.time_limit import time_limit
 from h9s.errors import ConflictError, DiskFullError, H9sError, NotFoundError, RefusedError
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.kernel.remove_tree import remove_tree
+from h9s.kubelet.pods.claim_holds import ClaimKey
 from h9s.kubelet.volume_snapshots import archives
 from h9s.kubelet.volume_snapshots.captures import SHORT_PASS_SECONDS, Captures, StagedVolume
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
@@ -59,6 +61,9 @@ _RETRY_SECONDS = 0.5
 _CHEAP_STAGING_SECONDS = 120.0
 #: How long pods may be frozen if nobody has asked for any of the group's volumes, and otherwise.
 _CHEAP_FREEZE_SECONDS, _FREEZE_SECONDS = 10.0, 60.0
+#: The longest head start. It is short, because a power cut loses what was taken until its archive is written.
+_HEAD_START_SECONDS = 5.0
+_READY_CHECK_SECONDS = 0.1
 
 
 class _NotCheapError(RefusedError):
@@ -103,11 +108,14 @@ class GroupJobs:
         """Do this node's part, and report how it went, however long the apiservers are unavailable. The
         caller cancels the job when the group has no more work for this node."""
         unsaved = {each.claim_name for each in snapshot_groups.volumes_on(group, self._node_name)}
+        claims = [(group.metadata.namespace, name) for name in unsaved]
+        served = [claim for claim in claims if self._users.has_ready_pod(claim)]
         try:
             async with AsyncExitStack() as stack:
                 members = await self._stage_all(group, unsaved, stack)
                 if members:
                     frozen_seconds = await self._take(group, members)
+                    await self._give_head_start(served)
                     await self._save_all(group, members, frozen_seconds, unsaved)
         except (H9sError, OSError) as error:
             await self._report_failure(group, unsaved, error)
@@ -210,6 +218,14 @@ class GroupJobs:
         self._changed = asyncio.Event()
 
     # -- step 3
+
+    async def _give_head_start(self, claims: Collection[ClaimKey]) -> None:
+        """Wait until each of the claims has a pod that is ready, or the head start is over."""
+        deadline = self._clock.monotonic() + _HEAD_START_SECONDS
+        while self._clock.monotonic() < deadline:
+            if all(map(self._users.has_ready_pod, claims)):
+                return
+            await asyncio.sleep(_READY_CHECK_SECONDS)
 
     async def _save_all(
         self, group: SnapshotGroup, members: Sequence[_Member], frozen_seconds: float, unsaved: set[str]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 
 import pytest
 
@@ -63,6 +64,27 @@ async def test_a_checkpoint_has_one_instant_between_the_old_version_and_the_new(
     assert shop.nodes["n2"].running() == files_container
     assert (await shop.history()).revisions[-1].checkpoint == name
     assert (await shop.run("stack checkpoints shop")).splitlines()[1].split()[:2] == [name, "2"]
+
+
+async def test_an_archive_is_written_only_when_the_new_pod_is_ready(shop, monkeypatch):
+    monkeypatch.setattr(group_jobs, "_HEAD_START_SECONDS", math.inf)
+    await shop.deploy()
+    starting = Gate(monkeypatch, "start_container", of=shop.programs["n1"])
+    shop.write(COMPOSE, DB="2")
+    await shop.deploy("--detach")
+
+    def states():
+        return {
+            it.claim_name: it.state for each in shop.plane.all(SnapshotGroup) for it in each.status.volumes
+        }
+
+    # The other node has replaced no pod, so it does not wait.
+    await shop.until(lambda: states() == {"db": "Taken", "files": "Saved"})
+    await starting.reached.wait()
+    assert states()["db"] == "Taken"
+    assert "pause_container" not in shop.programs["n1"].operations
+    starting.opened.set()
+    assert not list(snapshot_groups.faults(await shop.checkpoint()))
 
 
 async def test_only_another_image_gets_a_checkpoint_and_the_file_can_turn_it_off(shop):
@@ -379,6 +401,7 @@ async def test_an_editor_takes_and_restores_all_volumes_of_a_namespace(shop):
     missing = [*shop.log("db")[len(saved[0]) :], *shop.log("files")[len(saved[1]) :]]
     assert max(saved[0] + saved[1]) < min(missing)
 
+    assert "add --all" in await shop.refusal("volume restore -n shop monday")
     await shop.run("volume restore --all -n shop monday", user="eve")
     await shop.until(lambda: len(shop.kept()) == 2 and shop.running() == ["app:1", "app:1"])
     assert set(missing).isdisjoint(shop.log("db") + shop.log("files"))
