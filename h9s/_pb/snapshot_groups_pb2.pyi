@@ -440,21 +440,25 @@ class RestoredClaim(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     RESTORE_NAME_FIELD_NUMBER: _builtins.int
     KEPT_NAME_FIELD_NUMBER: _builtins.int
+    WARNING_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     restore_name: _builtins.str
     """The ClaimRestore that fills its new volume."""
     kept_name: _builtins.str
     """The claim that gets the volume which is replaced. It stays until somebody deletes it."""
+    warning: _builtins.str
+    """What was wrong with the new volume when it had been filled, such as a second copy that is missing."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         restore_name: _builtins.str = ...,
         kept_name: _builtins.str = ...,
+        warning: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept_name", b"kept_name", "name", b"name", "restore_name", b"restore_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept_name", b"kept_name", "name", b"name", "restore_name", b"restore_name", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -26,7 +26,7 @@ from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import Key, is_controlled_by, key_of, new_controller_ref
-from h9s.api.volumes import host_folders, snapshot_groups, snapshots, storage
+from h9s.api.volumes import host_folders, replication, snapshot_groups, snapshots, storage
 from h9s.api.volumes.snapshot_groups import UNPACKED
 from h9s.api.volumes.snapshots import BINDING, FAILED, PENDING, READY, STOPPING, SUCCEEDED, UNPACKING
 from h9s.client import operations
@@ -140,9 +140,7 @@ def _go_on(state: GroupRestoreState) -> Decision:
     members = [_living_member(state, claim) for claim in restore.status.claims]
     if restore.status.phase == UNPACKING:
         are_filled = all(each.restore.status.phase == BINDING for each in members)
-        return (
-            Decision((operations.update_status(_in_phase(state, UNPACKED)),)) if are_filled else NOTHING_TO_DO
-        )
+        return _note_unpacked(state, members) if are_filled else NOTHING_TO_DO
     if restore.status.phase == UNPACKED:
         if restore.spec.paused:
             return NOTHING_TO_DO
@@ -157,6 +155,17 @@ def _go_on(state: GroupRestoreState) -> Decision:
         closings = [op for each in still_open for op in new_volumes.close_old_volume(each).operations]
         return Decision((operations.unchanged(restore), *closings))
     return _replace_all(state, members, nodes)
+
+
+def _note_unpacked(state: GroupRestoreState, members: Sequence[RestoreState]) -> Decision:
+    """A volume that lacks its second copy is only warned of. The stack may be down until it is restored, and
+    the space for that copy may become free only when the replaced volume is deleted."""
+    unpacked = _in_phase(state, UNPACKED)
+    for claim, member in zip(unpacked.status.claims, members, strict=True):
+        if member.new_record is not None and member.new_record.status.phase == replication.DEGRADED:
+            cause = member.new_record.status.message
+            claim.warning = f"the restored volume {claim.name} cannot fail over yet, because {cause}"
+    return Decision((operations.update_status(unpacked),))
 
 
 def _living_member(state: GroupRestoreState, claim: RestoredClaim) -> RestoreState:

@@ -149,6 +149,9 @@ async def prepare_restore(
         raise UpdateTimeoutError(stack, RESTORE, cause) from None
     if restore.status.phase == snapshots.FAILED:
         raise _refusal(stack, restore.status.message)
+    for claim in restore.status.claims:
+        if claim.warning:
+            reporter.warn(claim.warning)
     return restore
 
 

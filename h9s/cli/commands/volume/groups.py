@@ -81,4 +81,6 @@ async def restore_group(client: Client, namespace: str, name: str) -> None:
     done = await wait_for_restore(client, await client.create(wanted))
     for claim in done.status.claims:
         click.echo(f"persistentvolumeclaim/{claim.name} restored to {time_of(group) or name}")
+        if claim.warning:
+            print_warning(printable(claim.warning))
     print_kept_claims(done)

@@ -7,11 +7,13 @@ import math
 
 import pytest
 
+from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api.volumes import snapshot_groups
 from h9s.controllers.stacks import update_outcomes
 from h9s.controllers.volumes import groups
+from h9s.controllers.volumes.new_volumes import RestoreState
 from h9s.errors import DiskFullError, ForbiddenError, RefusedError
 from h9s.kubelet.volume_snapshots import archives, group_jobs
 from h9s.kubelet.volume_snapshots.captures import Captures
@@ -123,6 +125,30 @@ async def test_a_rollback_with_data_brings_all_back_and_keeps_what_it_replaces(s
     assert "stay until you delete them" in await shop.run("stack rm shop --volumes --yes")
     await shop.until(lambda: not shop.plane.all(SnapshotGroup))
     assert len(shop.kept()) == 2
+
+
+@pytest.mark.parametrize(
+    "command", ["stack rollback shop --with-data --yes", "volume restore --all -n shop {}"]
+)
+async def test_a_restored_volume_that_lacks_its_second_copy_is_warned_of(shop, monkeypatch, command):
+    await shop.deploy()
+    shop.write(COMPOSE, DB="2")
+    await shop.deploy()
+    name = (await shop.checkpoint()).metadata.name
+    # These nodes have no DRBD, so a record is made up for as long as the volume is being filled.
+    record = ReplicatedVolume(status={"phase": "Degraded", "message": "no other node can store one"})
+
+    def new_record(state):
+        is_unpacking = any(each.status.phase == "Unpacking" for each in shop.plane.all(GroupRestore))
+        return record if is_unpacking and state.restore.spec.claim_name == "db" else None
+
+    monkeypatch.setattr(RestoreState, "new_record", property(new_record))
+
+    said = " ".join((await shop.run(command.format(name))).split())
+
+    assert "the restored volume db cannot fail over yet, because no other node can store one" in said
+    assert "the restored volume files" not in said
+    await shop.until(lambda: len(shop.kept()) == 2)
 
 
 async def test_why_names_the_command_when_the_old_image_crashes_on_newer_data(shop):
