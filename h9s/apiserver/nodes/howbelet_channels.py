@@ -45,7 +45,9 @@ class HowbeletChannels:
     def __init__(self, *, ca: bytes, credential: Credential) -> None:
         self.config = ClientConfig(servers=(), ca=ca, certificate=credential.certificate, key=credential.key)
         self._channels: dict[tuple[str, bool], grpc.aio.Channel] = {}
-        #: The channels with an earlier certificate, on which calls may still be running.
+        #: For each address: when its node had last become ready or not ready, as of the last call.
+        self._transitions: dict[str, int] = {}
+        #: The channels that were replaced, on which calls may still be running.
         self._retired = DrainingChannels()
         self._hangs = HangDetector(self._check_health)
 
@@ -55,9 +57,21 @@ class HowbeletChannels:
         channels, self._channels = self._channels, {}
         self._retired.add(channels.values())
 
-    def to(self, address: str, *, bulk: bool = False) -> grpc.aio.Channel:
-        """Return the channel to "host:port"; it connects when it is used. With `bulk`, return the channel for
-        sending files, which waits longer for a busy machine."""
+    def to(self, node: core_pb2.Node, *, bulk: bool = False) -> grpc.aio.Channel:
+        """Return the channel to the node's howbelet; it connects when it is used. With `bulk`, return the
+        channel for sending files, which waits longer for a busy machine. Raises UnavailableError if the node
+        has no address."""
+        address, ready = address_of(node), conditions.get(node.status.conditions, "Ready")
+        transition = ready.last_transition_time.seconds if ready else 0
+        # A machine that loses its power does not close its connections. An idle channel would notice that
+        # only by failing its next call, so a node that has been away gets new channels.
+        if self._transitions.get(address, transition) != transition:
+            earlier = [key for key in self._channels if key[0] == address]
+            self._retired.add(self._channels.pop(key) for key in earlier)
+        self._transitions[address] = transition
+        return self._channel(address, bulk=bulk)
+
+    def _channel(self, address: str, *, bulk: bool) -> grpc.aio.Channel:
         channel = self._channels.get((address, bulk))
         if channel is None:
             options = BULK_OPTIONS if bulk else ()
@@ -72,7 +86,7 @@ class HowbeletChannels:
         if not conditions.is_true(node.status.conditions, "Ready"):
             return "the node is not ready"
         try:
-            return await call(self.to(address_of(node)))
+            return await call(self.to(node))
         except UnavailableError as error:
             return error.message
         except grpc.aio.AioRpcError as error:
@@ -98,7 +112,7 @@ class HowbeletChannels:
     async def _check_health(self, address: str) -> None:
         """Call gRPC's health service to see whether the howbelet answers. Howbelets do not have this service,
         but their refusal comes from their event loop, and so proves that the loop runs."""
-        health = health_pb2_grpc.HealthStub(self.to(address, bulk=True))
+        health = health_pb2_grpc.HealthStub(self._channel(address, bulk=True))
         try:
             await health.Check(health_pb2.HealthCheckRequest(), timeout=QUESTION_SECONDS)
         except grpc.aio.AioRpcError as error:

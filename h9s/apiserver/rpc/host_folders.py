@@ -23,7 +23,6 @@ from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, Storage
 from h9s.api import conditions
 from h9s.api.cluster import releases
 from h9s.api.kinds import kind_of
-from h9s.api.nodes.node_addresses import address_of
 from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
 from h9s.api.volumes import host_folders, replication, storage
 from h9s.apiserver.admission.quotas import QuotaExceededError
@@ -120,7 +119,7 @@ class HostFoldersService(Service, host_folders_pb2_grpc.HostFoldersServicer):
             problem = too_old
         else:
             try:
-                howbelet = host_folders_pb2_grpc.LocalFoldersStub(self.channels.to(address_of(node)))
+                howbelet = host_folders_pb2_grpc.LocalFoldersStub(self.channels.to(node))
                 asked = LookAtFoldersRequest(paths=paths)
                 answer: NodeFolders = await howbelet.LookAtFolders(asked, timeout=LOOK_SECONDS)
             except (UnavailableError, grpc.aio.AioRpcError):

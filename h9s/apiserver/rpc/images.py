@@ -37,7 +37,7 @@ class _Receiver:
         self.node = node
         self._channels = channels
         self._address = address_of(node)
-        self._call = images_pb2_grpc.ImagesStub(channels.to(self._address, bulk=True)).UploadImage()
+        self._call = images_pb2_grpc.ImagesStub(channels.to(node, bulk=True)).UploadImage()
 
     async def exchange(self, request: UploadImageRequest | None) -> UploadImageResponse | H9sError:
         """Return the howbelet's answer to a request, or its first answer if `request` is None."""

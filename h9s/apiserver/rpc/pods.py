@@ -120,7 +120,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         node = require(await self.current_view(context), core_pb2.Node, "", request.node_name)
         try:
             address = address_of(node)
-            howbelet = api_pb2_grpc.PodsStub(self.channels.to(address))
+            howbelet = api_pb2_grpc.PodsStub(self.channels.to(node))
             return await howbelet.InspectNode(request, timeout=self.timeout(context))
         except UnavailableError as error:
             raise RefusedError(error.message) from error
@@ -195,7 +195,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         call, on the stub that it is given. Raises UnavailableError if the howbelet hangs."""
         node = _require_node(view, pod)
         address = address_of(node)
-        call = ask(api_pb2_grpc.PodsStub(self.channels.to(address, bulk=True)))
+        call = ask(api_pb2_grpc.PodsStub(self.channels.to(node, bulk=True)))
         try:
             responses = aiter(call)
             while True:

@@ -82,7 +82,7 @@ class SavedLogsService(Service, saved_logs_pb2_grpc.SavedLogsServicer):
         node = require(await self._admit(request, caller, context), core_pb2.Node, "", request.node_name)
         try:
             address = address_of(node)
-            howbelet = saved_logs_pb2_grpc.SavedLogsStub(self.channels.to(address))
+            howbelet = saved_logs_pb2_grpc.SavedLogsStub(self.channels.to(node))
             try:
                 return await howbelet.ReadSavedLog(request, timeout=self.timeout(context))
             except grpc.aio.AioRpcError as error:

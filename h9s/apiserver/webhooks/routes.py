@@ -10,7 +10,6 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2, services_pb2, webhooks_pb2
-from h9s.api.nodes.node_addresses import address_of
 from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels
 from h9s.apiserver.stored_objects import find
 from h9s.client.connection.grpc_errors import translate
@@ -75,7 +74,7 @@ class Routes:
         if node is None:
             raise UnavailableError(f'pod "{endpoint.pod}" is not on a node')
         call = GrpcDuplex[api_pb2.PortForwardRequest, api_pb2.PortForwardResponse](
-            api_pb2_grpc.PodsStub(self._channels.to(address_of(node))).PortForward(),
+            api_pb2_grpc.PodsStub(self._channels.to(node)).PortForward(),
             f"the howbelet of node {node.metadata.name!r}",
             partial(translate, config=self._channels.config, clock=self._clock),
         )
