@@ -13,9 +13,8 @@ from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels
 from h9s.pki import Credential
 
 
-class Howbelet(api_pb2_grpc.PodsServicer):
-    async def InspectNode(self, request, context):
-        return api_pb2.InspectNodeResponse()
+async def answer(_request, _context):
+    return b""
 
 
 class Machine:
@@ -48,7 +47,9 @@ class Machine:
 async def test_the_first_call_after_a_power_cut_gets_its_answer(bulk):
     async with AsyncExitStack() as stack:
         server = grpc.aio.server()
-        api_pb2_grpc.add_PodsServicer_to_server(Howbelet(), server)
+        methods = {"InspectNode": grpc.unary_unary_rpc_method_handler(answer)}
+        service = api_pb2.DESCRIPTOR.services_by_name["Pods"].full_name
+        server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(service, methods)])
         machine = Machine(server.add_insecure_port("127.0.0.1:0"))
         await server.start()
         stack.push_async_callback(server.stop, None)

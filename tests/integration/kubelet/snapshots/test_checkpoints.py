@@ -136,7 +136,8 @@ async def test_a_restored_volume_that_lacks_its_second_copy_is_warned_of(shop, m
     await shop.deploy()
     name = (await shop.checkpoint()).metadata.name
     # These nodes have no DRBD, so a record is made up for as long as the volume is being filled.
-    record = ReplicatedVolume(status={"phase": "Degraded", "message": "no other node can store one"})
+    record = ReplicatedVolume()
+    record.status.phase, record.status.message = "Degraded", "no other node can store one"
 
     def new_record(state):
         is_unpacking = any(each.status.phase == "Unpacking" for each in shop.plane.all(GroupRestore))
@@ -147,7 +148,7 @@ async def test_a_restored_volume_that_lacks_its_second_copy_is_warned_of(shop, m
     said = " ".join((await shop.run(command.format(name))).split())
 
     assert "the restored volume db cannot fail over yet, because no other node can store one" in said
-    assert "the restored volume files" not in said
+    assert said.count("cannot fail over") == 1
     await shop.until(lambda: len(shop.kept()) == 2)
 
 
