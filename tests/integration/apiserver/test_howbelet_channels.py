@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import AsyncExitStack
+from typing import Any
 
 import grpc.aio
 import pytest
@@ -47,7 +48,7 @@ class Machine:
 async def test_the_first_call_after_a_power_cut_gets_its_answer(bulk):
     async with AsyncExitStack() as stack:
         server = grpc.aio.server()
-        methods = {"InspectNode": grpc.unary_unary_rpc_method_handler(answer)}
+        methods: dict[str, Any] = {"InspectNode": grpc.unary_unary_rpc_method_handler(answer)}
         service = api_pb2.DESCRIPTOR.services_by_name["Pods"].full_name
         server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(service, methods)])
         machine = Machine(server.add_insecure_port("127.0.0.1:0"))
