@@ -101,6 +101,8 @@ def test_an_uploaded_compose_file_replaces_only_the_file_of_its_name(api, namesp
     for path, text in (texts | {"compose.yaml": "services: {other: {image: other}}"}).items():
         (tmp_path / path).write_text(text)
     page.goto(f"#/stacks/{namespace}/shop/files")
+    # The page may not know the new revision yet, and would not deploy files that were added to the old one.
+    page.reload()
     page.locator("input[aria-label='Add a folder']").set_input_files(tmp_path)
     confirm(review(page))
     assert {each["path"]: each["text"] for each in stored(api, namespace)["files"]} == texts
