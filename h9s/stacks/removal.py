@@ -59,10 +59,11 @@ _IN_EVERY_NAMESPACE = ("serviceaccount/default", f"configmap/{ROOT_CA_CONFIG_MAP
 
 @dataclass(frozen=True)
 class Removal:
-    """The objects that were deleted, and the names of the volumes that stay."""
+    """The objects that were deleted, and the names of the volumes and checkpoints that stay."""
 
     deleted: Sequence[ApiObject]
     kept_volumes: Sequence[str]
+    kept_checkpoints: Sequence[str]
     #: Changes when the stack gains, loses or replaces an object.
     checksum: str
     #: The services whose unnamed volumes are deleted with their pods, even if the claims stay.
@@ -130,7 +131,9 @@ async def remove_stack(
     secrets = [each for each in members if isinstance(each, Secret)]
     kept_secrets = [] if await _deletable(client, secrets, "the stack's Secrets stay", warn) else secrets
     doomed = [each for each in members if each not in kept and each not in kept_secrets]
-    doomed += await _leftovers_of_updates(client, stack, keeps_data=bool(kept))
+    leftovers = await _leftovers_of_updates(client, stack)
+    checkpoints = [each for each in leftovers if kept and _is_taken_checkpoint(each)]
+    doomed += [each for each in leftovers if each not in checkpoints]
     doomed += await _own_volumes(client, stack, doomed)
     doomed += await ended_grant(client, stack, members, ())
     doomed += await _transfer_pods(client, stack, doomed)
@@ -157,7 +160,13 @@ async def remove_stack(
         warn(warning)
     if not dry_run:
         await remove_unused_images(client, stack, (), warn)
-    return Removal(doomed, [each.metadata.name for each in kept], checksum, forgetful_services(members))
+    return Removal(
+        deleted=doomed,
+        kept_volumes=[each.metadata.name for each in kept],
+        kept_checkpoints=[each.metadata.name for each in checkpoints],
+        checksum=checksum,
+        forgetful=forgetful_services(members),
+    )
 
 
 def _checksum(members: Sequence[ApiObject]) -> str:
@@ -191,19 +200,17 @@ async def _deletable(
     return objects
 
 
-async def _leftovers_of_updates(client: Client, stack: Stack, *, keeps_data: bool) -> list[ApiObject]:
-    """Return what the stack's updates have left. Checkpoints stay for as long as its volumes do, except one
-    that would hold back the next deploy."""
+async def _leftovers_of_updates(client: Client, stack: Stack) -> list[ApiObject]:
     kinds: tuple[type[ApiObject], ...] = (SnapshotGroup, GroupRestore, ImagePull, StackUpdate)
     found = await gather_bounded(
         list_if_visible(client, cls, stack.namespace, stack.selector) for cls in kinds
     )
-    return [
-        each
-        for listing in found
-        for each in listing
-        if not (keeps_data and isinstance(each, SnapshotGroup) and snapshot_groups.is_taken(each))
-    ]
+    return [each for listing in found for each in listing]
+
+
+def _is_taken_checkpoint(message: ApiObject) -> bool:
+    """A checkpoint that is not taken yet must not stay, because it would hold back the next deploy."""
+    return isinstance(message, SnapshotGroup) and snapshot_groups.is_taken(message)
 
 
 async def _transfer_pods(client: Client, stack: Stack, doomed: Sequence[ApiObject]) -> list[Pod]:

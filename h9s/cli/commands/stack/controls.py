@@ -166,7 +166,7 @@ def remove_command(
     several replicas or with Swarm's `deploy` keys, and of a job that other services wait for. These are
     always deleted with their pods.
 
-    The stack's history and stored files are deleted too, unless a volume is kept.
+    The stack's history, stored files and checkpoints are deleted too, unless a volume is kept.
     """
     from h9s.cli.reporter import TerminalReporter
     from h9s.cli.stacks.removal import wait_until_removed
@@ -205,6 +205,9 @@ def remove_command(
                     f" `howbectl stack rm --volumes {stack.arguments}` deletes them.",
                     err=True,
                 )
+            if removal.kept_checkpoints:
+                checkpoints = ", ".join(removal.kept_checkpoints)
+                click.echo(f"These checkpoints stay with the volumes: {checkpoints}.", err=True)
         if not detach:
             for stack, removal in removals:
                 await wait_until_removed(client, stack, removal, timeout=timeout)

@@ -127,6 +127,19 @@ async def test_a_rollback_with_data_brings_all_back_and_keeps_what_it_replaces(s
     assert len(shop.kept()) == 2
 
 
+async def test_removing_a_stack_names_the_checkpoints_that_stay_with_its_volumes(shop):
+    await shop.deploy()
+    shop.write(COMPOSE, DB="2")
+    await shop.deploy()
+    name = (await shop.checkpoint()).metadata.name
+
+    assert f"These checkpoints stay with the volumes: {name}." in await shop.run("stack rm shop")
+    assert [each.metadata.name for each in shop.plane.all(SnapshotGroup)] == [name]
+
+    assert "checkpoints stay" not in await shop.run("stack rm shop --volumes --yes")
+    await shop.until(lambda: not shop.plane.all(SnapshotGroup))
+
+
 @pytest.mark.parametrize(
     "command", ["stack rollback shop --with-data --yes", "volume restore --all -n shop {}"]
 )

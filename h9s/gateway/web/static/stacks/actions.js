@@ -156,7 +156,8 @@ function remove(stack) {
   }
 
   const about =
-    "Its services, configs and secrets are deleted. Unless a volume stays, so are its stored files and its history.";
+    "Its services, configs and secrets are deleted. " +
+    "Unless a volume stays, so are its stored files, its history and its checkpoints.";
   confirmAction({
     title: hasServices ? `Remove stack ${name}?` : `Delete the volumes of stack ${name}?`,
     label: hasServices ? "Remove" : "Delete volumes",
