@@ -234,8 +234,8 @@ def name_in_files(read: Callable[[Mapping[str, str]], Project], *, keep_variable
     except InvalidError as error:
         if keep_variables:
             error.message += (
-                "\n--keep-variables cannot find the stack, because its files cannot be read without their"
-                " variables: give the stack's name as an argument"
+                "\nIf the cause is a missing variable, give the stack's name as an argument, so that"
+                " --keep-variables can find the stored values."
             )
         raise
 
