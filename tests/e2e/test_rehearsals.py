@@ -3,12 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import signal
 import textwrap
 
 import pytest
 
+from cluster.images.published import TEST_IMAGES
+from h9s.local_cluster.layout import Layout
+from h9s.local_cluster.manager import take_down
+from h9s.machine_parts.images.engine import ensure_images
+from tests.e2e.conftest import start
+from tests.e2e.gateways import admin_session, gateway_urls
 from tests.e2e.stack_project import BUSYBOX
 from tests.e2e.stack_project import project as project
 from tests.waiting import TIMEOUT_SECONDS, until
@@ -54,6 +61,17 @@ metadata: {{name: alice, namespace: {name}}}
 roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: edit}}
 subjects: [{{apiGroup: rbac.authorization.k8s.io, kind: User, name: alice}}]
 """
+
+
+@pytest.fixture(scope="module")
+def docker_cluster(tmp_path_factory):
+    """Unlike the cluster that other files share, this one has gateways."""
+    ensure_images(TEST_IMAGES)
+    state_dir = tmp_path_factory.mktemp("rehearsals") / "state"
+    try:
+        yield start(state_dir, runtime="docker", gateways=True).cluster
+    finally:
+        take_down(Layout(state_dir))
 
 
 def arguments(project, migration, *options, more_volumes=""):
@@ -119,6 +137,39 @@ async def test_an_editor_finds_a_bad_migration_on_a_copy_and_then_deploys_a_good
     assert done.code == 1
     assert "no verdict" in done.err
     assert "quota" in done.err
+
+
+async def test_a_gateway_rehearses_a_bad_migration_and_then_a_good_one(project, docker_cluster, tmp_path):
+    url = f"{gateway_urls(docker_cluster.layout)[0]}/apis/h9s.io/v1/submissions?progress=true"
+
+    async def submit(migration):
+        """Return the last line of the answer."""
+        text = SHOP.format(image=BUSYBOX, migration=migration, more_volumes="")
+        files = [{"path": "compose.yaml", "text": text}, {"path": "shop.env", "text": "PASSWORD=hunter2"}]
+        stack = {"name": project.name, "files": files, "rehearse": True}
+        async with (
+            admin_session(docker_cluster.layout, tmp_path) as https,
+            https.post(url, json={"spec": {"text": "", "stack": stack}}) as answer,
+        ):
+            assert answer.status == 200, await answer.text()
+            return json.loads((await answer.text()).splitlines()[-1])
+
+    assert (await deploy(project, "echo 1 > /data/schema")).code == 0
+    await project.shell("db", "echo order-17 > /data/orders")
+
+    failed = await submit("cat /data/orders; rm /data/orders; exit 3")
+    refusal = failed["status"]["details"]["refusal"]
+    assert refusal.items() >= {"step": "Rehearsal", "service": "migrate", "lastLines": ["order-17"]}.items()
+    await wait_until_cleaned_up(project)
+    assert await project.shell("db", "cat /data/orders") == "order-17\n"
+
+    passed = await submit("echo 2 >> /data/schema")
+    assert passed["object"]["status"]["stack"]["revision"] == 2
+
+    async def is_migrated():
+        return await project.shell("db", "cat /data/schema") == "1\n2\n"
+
+    await until(is_migrated)
 
 
 async def test_a_rehearsal_reaches_only_itself_and_only_it_gets_new_folders(project):
