@@ -274,6 +274,10 @@ class PodsServer(api_pb2_grpc.PodsServicer):
             raise RefusedError(f"{_port_text(start)} takes no connection: {_reason(error)}") from error
 
     async def _start(self, start: api_pb2.ExecRequest.Start) -> ExecSession:
+        # In a frozen pod, Docker would refuse the command. As a plain process it would run, and could write
+        # to the volume that is being copied.
+        if self._claim_users is not None:
+            await self._claim_users.wait_until_thawed(self._pod(start.namespace, start.pod))
         runs = await self._runs(start.namespace, start.pod, start.container)
         running = [run for run in runs if run.state is State.RUNNING]
         if not running:

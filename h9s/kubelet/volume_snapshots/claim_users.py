@@ -24,6 +24,7 @@ from typing import BinaryIO, NoReturn
 from urllib.parse import quote, unquote
 from weakref import WeakValueDictionary
 
+from h9s._pb.core_pb2 import Pod
 from h9s.api.stacks.stack_volumes import is_helper
 from h9s.api.volumes import storage
 from h9s.api.workloads import pods
@@ -32,7 +33,7 @@ from h9s.concurrency.time_limit import time_limit
 from h9s.errors import RefusedError
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.pod_workers.pod_worker import PodWorker
-from h9s.kubelet.pods.claim_holds import ClaimKey, Hold
+from h9s.kubelet.pods.claim_holds import ClaimKey, Hold, claims_of, hold_on
 from h9s.kubelet.pods.restart_policy import restart_policy
 from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError
 from h9s.kubelet.volume_snapshots import thaw_timer
@@ -40,7 +41,7 @@ from h9s.kubelet.volume_snapshots import thaw_timer
 logger = logging.getLogger(__name__)
 
 _THAW_RETRY_SECONDS = 1.0
-_STOP_CHECK_SECONDS = 0.05
+_STOP_CHECK_SECONDS = _THAW_CHECK_SECONDS = 0.05
 #: The thaw timer acts this long after a freeze's time limit, so that the howbelet can thaw first.
 _TIMER_DELAY_SECONDS = 1.0
 _EARLIER_TIMER_SECONDS = _TIMER_START_SECONDS = 30.0
@@ -122,6 +123,11 @@ class ClaimUsers:
                     await pausing
                     await self._thaw(ids)
                     freeze.seconds = now() - began
+
+    async def wait_until_thawed(self, pod: Pod) -> None:
+        """Return as soon as the pod is neither frozen nor about to be."""
+        while hold_on(pod, claims_of(pod), self.holds) is Hold.FROZEN:  # noqa: ASYNC110
+            await asyncio.sleep(_THAW_CHECK_SECONDS)
 
     @asynccontextmanager
     async def _limited(self, began: float, seconds: float | None) -> AsyncIterator[None]:

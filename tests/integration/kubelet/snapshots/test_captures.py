@@ -15,13 +15,15 @@ from typing import Any
 
 import pytest
 
+from h9s._pb.api_pb2 import ExecRequest
 from h9s._pb.volumes_pb2 import PersistentVolume
 from h9s.api.volumes import replication
 from h9s.clock import SystemClock
-from h9s.errors import DiskFullError
+from h9s.errors import DiskFullError, H9sError
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.runtime.configs import Mount
 from h9s.kubelet.runtime.interface import Runtime, RuntimeFailureError
+from h9s.kubelet.server.server import PodsServer
 from h9s.kubelet.volume_snapshots import claim_users, thaw_timer
 from h9s.kubelet.volume_snapshots.captures import FreezeLimitError
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
@@ -95,6 +97,34 @@ async def test_nothing_is_frozen_without_a_thaw_timer(world, monkeypatch, tmp_pa
     assert "pause_container" not in operations
     await kept_note(world)
     assert "pause_container" in operations
+
+
+async def test_a_command_waits_until_its_pod_is_thawed(world, monkeypatch):
+    node, has_arrived, was_frozen = world.n1, asyncio.Event(), []
+    gate = Gate(monkeypatch, "_take", of=node.captures)
+    start = PodsServer._start
+
+    async def announced_start(server, request):
+        has_arrived.set()
+        return await start(server, request)
+
+    def note_command(operation: str) -> None:
+        if operation == "exec":
+            was_frozen.append(bool(node.runtime.paused))
+
+    monkeypatch.setattr(PodsServer, "_start", announced_start)
+    node.runtime.before = note_command
+    capture = asyncio.create_task(kept_note(world))
+    await until(gate.reached.is_set)
+    assert node.runtime.paused
+    command = await world.client.exec(ExecRequest.Start(namespace="default", pod="db", command=["true"]))
+    await until(has_arrived.is_set)
+    gate.opened.set()
+    await capture
+
+    with pytest.raises(H9sError, match="it has no processes"):
+        await command.read()
+    assert was_frozen == [False]
 
 
 async def test_a_kept_copy_outlasts_a_missed_limit_but_not_its_use_or_volume(

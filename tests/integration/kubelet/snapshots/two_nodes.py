@@ -83,6 +83,7 @@ class Node:
                 self.runtime,
                 clock=SystemClock(),
                 is_secure=True,
+                claim_users=howbelet.claim_users,
                 pushes=self.pushes,
                 image_id=howbelet.image_id,
             ),
