@@ -35,4 +35,5 @@ class Issuer:
         return {name: value for name, value in (usual | changes).items() if value is not None}
 
     def sign(self, now: float, **changes: Any) -> str:
-        return jwt.encode(self.claims(now, **changes), self.key, "ES256", {"kid": self.key_id})
+        key = jwt.Key.load(self.key, "ES256")
+        return jwt.encode(self.claims(now, **changes), key, "ES256", {"kid": self.key_id})

@@ -10,7 +10,7 @@ import asyncio
 import inspect
 import time
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar, overload
+from typing import Any, Literal, TypeVar, overload
 
 from cluster.slowness import scaled
 
@@ -44,7 +44,7 @@ async def until(condition: Callable[[], Any], *, seconds: float = TIMEOUT_SECOND
             await asyncio.sleep(min(max((now() - begin) / 10, least), 4 * least))
 
 
-def block_until(condition: Callable[[], T | None], *, seconds: float = TIMEOUT_SECONDS) -> T:
+def block_until(condition: Callable[[], T | Literal[False] | None], *, seconds: float = TIMEOUT_SECONDS) -> T:
     """`until` without an event loop."""
     deadline = time.monotonic() + seconds
     while True:

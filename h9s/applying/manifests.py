@@ -102,7 +102,6 @@ def parse_manifests(
 
     if composed := [source for source, text in files if is_compose_file(text)]:
         raise ComposeFileError(composed)
-    manifests: list[Manifest]
     manifests, unknown = compute(partial(_load, files, ()))
     # The first pass knows only built-in kinds. If custom kinds occur, find their definitions and parse again.
     if any(is_custom_group(_group(each)) for each in unknown):
@@ -120,7 +119,7 @@ def parse_manifests(
         raise CommandError("\n".join(warnings))
     for warning in warnings:
         reporter.warn(warning)
-    return manifests
+    return list(manifests)
 
 
 def _report_unknown(unknown: Sequence[UnknownKind], reporter: Reporter, *, skip: bool) -> None:

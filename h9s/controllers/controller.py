@@ -9,7 +9,7 @@ import asyncio
 import logging
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Generic, NoReturn, TypeVar, cast
 
@@ -30,7 +30,7 @@ from h9s.monitoring.metrics import LATENCY_BUCKETS, REGISTRY
 
 logger = logging.getLogger(__name__)
 
-K = TypeVar("K", bound=Hashable)
+K = TypeVar("K")
 
 _COMMITS = prometheus_client.Counter(
     "h9s_controller_commits_total",

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import copy
 from collections import defaultdict
-from collections.abc import Callable, Hashable
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -73,17 +73,17 @@ class Snapshot:
         self.asks_scheduler = asks_scheduler
         self._now = now
         #: The objects under each of their `_terms`.
-        self._index: defaultdict[Hashable, dict[Identity, Any]] = defaultdict(dict)
+        self._index: defaultdict[object, dict[Identity, Any]] = defaultdict(dict)
         #: The classes and namespaces that are indexed by label, which few rules need.
         self._labelled: set[tuple[type[Any], str]] = set()
         #: The cached verdicts, each with the terms that it has read.
-        self._verdicts: dict[Hashable, tuple[Verdict, tuple[Hashable, ...]]] = {}
+        self._verdicts: dict[object, tuple[Verdict, tuple[object, ...]]] = {}
         #: For each term, the keys of the verdicts that have read it.
-        self._readers: defaultdict[Hashable, set[Hashable]] = defaultdict(set)
+        self._readers: defaultdict[object, set[object]] = defaultdict(set)
         #: The times at which a cached verdict may change. Each of them is a term too.
         self._deadlines: set[float] = set()
         #: The terms that the running rule has read, and the names of the lists that the user may not read.
-        self._read: set[Hashable] = set()
+        self._read: set[object] = set()
         self._unseen: set[str] = set()
         #: The scheduler's state. It is built when a rule first asks for it, and then follows the changes.
         self._scheduler: SchedulingState | None = None
@@ -158,7 +158,7 @@ class Snapshot:
         self.asks_scheduler = True
         self._outdate(_SCHEDULER)
 
-    def _outdate(self, key: Hashable) -> None:
+    def _outdate(self, key: object) -> None:
         """Drop the cached verdict with this key, and all verdicts that have read it, directly or through
         others."""
         for term in self._verdicts.pop(key, (None, ()))[1]:
@@ -173,13 +173,13 @@ class Snapshot:
 
     # -- what rules ask
 
-    def remembered(self, key: Hashable, rule: Callable[[], Verdict]) -> Verdict:
+    def remembered(self, key: object, rule: Callable[[], Verdict]) -> Verdict:
         """Return the rule's verdict, with what it could not see. It runs again only if what it read has
         changed."""
         if key not in self._verdicts:
             outer = self._read, self._unseen
             # The rule may run inside another one, so it collects what it reads in sets of its own.
-            read = self._read = set[Hashable]()
+            read = self._read = set[object]()
             unseen = self._unseen = set[str]()
             try:
                 verdict = rule()
@@ -351,11 +351,11 @@ def _as_placed(obj: ApiObject) -> ApiObject:
     return obj
 
 
-def _terms(obj: ApiObject, namespace: str, *, by_label: bool) -> set[Hashable]:
+def _terms(obj: ApiObject, namespace: str, *, by_label: bool) -> set[object]:
     """Return the index entries of an object. Each is (class, namespace, `by`), as `Snapshot.find` looks them
     up."""
     cls = type(obj)
-    terms: set[Hashable] = {(cls, "", ()), (cls, namespace, ())}
+    terms: set[object] = {(cls, "", ()), (cls, namespace, ())}
     for owner in obj.metadata.owner_references[:]:
         terms.add((cls, namespace, ("owner", owner.uid)))
     if by_label:

@@ -83,7 +83,8 @@ class PerComponent(Collector, Generic[M]):
 
     def __init__(self, cls: type[M], *arguments: Any, **options: Any) -> None:
         """Register a metric of the class `cls`. The other arguments are passed to that class."""
-        self._create = partial(cls, *arguments, **options | {"registry": None})
+        options["registry"] = None
+        self._create = partial(cls, *arguments, **options)
         self._metrics: dict[str, M] = {}
         REGISTRY.register(self)
 

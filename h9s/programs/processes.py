@@ -5,8 +5,10 @@ A record file has the pid and the start time of a process, because another proce
 
 from __future__ import annotations
 
+import errno
 import json
 import os
+import shutil
 import signal
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
@@ -89,22 +91,40 @@ def start_detached(
 
     Raises OSError if the program cannot be executed.
     """
+    variables = os.environ if environment is None else environment
     with open_log(log) as file:
-        pid = os.posix_spawn(
-            command[0],
-            list(command),
-            dict(os.environ if environment is None else environment),
-            file_actions=[
-                *((os.POSIX_SPAWN_DUP2, file.fileno(), output) for output in (1, 2)),
-                (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
-            ],
-            setsid=True,
-            setsigmask=[],
-            setsigdef=[signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGPIPE],
-        )
+        try:
+            pid = _spawn(command, variables, file, setsid=True)
+        except NotImplementedError:
+            # conda's builds of Python lack that option. setsid(1) becomes the command, which keeps its pid.
+            in_session = [_executable("setsid"), _executable(command[0]), *command[1:]]
+            pid = _spawn(in_session, variables, file, setsid=False)
     ticks = _start_ticks(pid)
     # A process that has ended already gets a start time that no process has, so it never counts as alive.
     return ProcessRecord(pid=pid, start_ticks=-1 if ticks is None else ticks, boot_id=_boot_id())
+
+
+def _spawn(command: Sequence[str], environment: Mapping[str, str], log: BinaryIO, *, setsid: bool) -> int:
+    return os.posix_spawn(
+        command[0],
+        list(command),
+        dict(environment),
+        file_actions=[
+            *((os.POSIX_SPAWN_DUP2, log.fileno(), output) for output in (1, 2)),
+            (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
+        ],
+        setsid=setsid,
+        setsigmask=[],
+        setsigdef=[signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGPIPE],
+    )
+
+
+def _executable(program: str) -> str:
+    """Return the path of a program that this user may run. Raises OSError."""
+    if (path := shutil.which(program) or shutil.which(program, path=os.defpath)) is not None:
+        return path
+    number = errno.EACCES if os.path.exists(program) else errno.ENOENT
+    raise OSError(number, os.strerror(number), program)
 
 
 def open_log(log: Path) -> BinaryIO:

@@ -23,6 +23,7 @@ from urllib.parse import quote, urlsplit
 from h9s._pb.cluster_backups_pb2 import ResticRepository
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import UnsupportedError
+from h9s.files.in_memory import open_memory_file
 from h9s.programs.runner import start_program
 from h9s.restic import dead_mans_switch, failures
 
@@ -49,7 +50,7 @@ def require_program(name: str = "restic", package: str = "restic") -> str:
 @contextmanager
 def in_memory(content: bytes) -> Iterator[str]:
     """Yield the path of a private file that is on no disk, and ends with the block or the process."""
-    with open(os.memfd_create("h9s"), "wb", buffering=0) as file:
+    with open_memory_file("h9s") as file:
         os.fchmod(file.fileno(), 0o600)
         file.write(content)
         # Not /dev/fd: ssh closes the descriptors that it inherits.

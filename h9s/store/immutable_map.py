@@ -134,7 +134,9 @@ class PlainMap(Mapping[K, V]):
 
 
 if TYPE_CHECKING:
-    from immutables import Map, MapMutation
+    # The library is not installed for every Python, so the types are those of the stand-in.
+    Map = PlainMap
+    MapMutation = PlainMapMutation
 else:
     try:
         from immutables import Map, MapMutation

@@ -104,7 +104,7 @@ class KeyspaceView:
         return () if group is None else group.values()
 
     def group(self, prefix: str) -> Mapping[str, KeyValue]:
-        return self._groups.get(prefix, _NO_KEYS)
+        return self._groups.get(prefix) or _NO_KEYS
 
     def __iter__(self) -> Iterator[KeyValue]:
         return iter(self.scan(""))

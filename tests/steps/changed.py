@@ -183,6 +183,8 @@ AREAS_OF: Mapping[str, str] = {
     "tools": "",
     "tools/reference/access": "access",
     "pyproject.toml": _EVERYTHING,
+    ".python-version": _EVERYTHING,
+    ".node-version": "web kubernetes",
     "requirements-lowest.txt": "local",
     "setup.py": "local machines upgrade",
     ".prettierrc": "web",

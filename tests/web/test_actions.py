@@ -17,7 +17,8 @@ def image_of(workload) -> str:
 
 
 def stateful_set(**spec):
-    made = deployment("db", replicas=0) | {"kind": "StatefulSet"}
+    made = deployment("db", replicas=0)
+    made["kind"] = "StatefulSet"
     made["spec"] |= {"serviceName": "db", **spec}
     return made
 

@@ -74,8 +74,6 @@ def test_a_route_leads_to_any_port_of_a_stacks_service():
     const slice = { ports: [{ name: "any", port: 65535 }], endpoints: [{ addresses: ["10.0.0.1"] }] };
     const cluster = { all: () => [ingress], slicesOf: () => [slice] };
     const memoized = (kinds, compute) => compute;
-    // Node 20 lacks this. All routes here lead to one Service.
-    Map.groupBy ??= (items, keyOf) => new Map([[keyOf(items[0]), items]]);
     """
     check = """
     const metadata = { namespace: "a", name: "web", annotations: { "h9s.io/all-ports": "true" } };

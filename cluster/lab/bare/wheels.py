@@ -22,6 +22,7 @@ SOURCE = Path(__file__).resolve().parents[3]
 #: Where the hosts see the wheels.
 HOSTS_WHEELS = Path("/mnt/wheels")
 _PIP = (sys.executable, "-m", "pip")
+_UV_PIP = (sys.executable, "-m", "uv", "pip")
 
 
 def provide_wheels(layout: LabLayout, *, source: Path = SOURCE, folder: str = "", suite: str = SUITE) -> str:
@@ -45,21 +46,8 @@ def _provide_dependencies(wheel: Path, folder: Path, *, cache: Path, suite: str)
     ready = cache / hashlib.sha256(needed + constraints + python.encode()).hexdigest()[:16]
     if not ready.exists():
         with TemporaryDirectory() as scratch:
-            # setuptools: for those who install from source.
-            packages = [str(wheel), "setuptools", "wheel"]
-            Path(scratch, "constraints.txt").write_bytes(constraints)
             wheels = Path(scratch, "wheels")
-            run_here(
-                [
-                    *_PIP,
-                    "wheel",
-                    f"--constraint={scratch}/constraints.txt",
-                    f"--wheel-dir={wheels}",
-                    *packages,
-                ]
-            )
-            (wheels / wheel.name).unlink()
-            _exchange_compiled(wheels, python)
+            _download(_resolve(wheel, constraints, python, Path(scratch)), python, wheels)
             cache.mkdir(exist_ok=True)
             shutil.copytree(wheels, f"{ready}.new", dirs_exist_ok=True)
             Path(f"{ready}.new").rename(ready)
@@ -68,17 +56,25 @@ def _provide_dependencies(wheel: Path, folder: Path, *, cache: Path, suite: str)
             os.link(file, folder / file.name)
 
 
-def _exchange_compiled(wheels: Path, python: str) -> None:
-    """Replace the wheels that may only fit this process with those for another version of Python."""
-    wanted = []
-    for file in list(wheels.iterdir()):
-        if not file.name.endswith("-none-any.whl"):
-            wanted.append("==".join(file.name.split("-")[:2]))
-            file.unlink()
-    if int(python.partition(".")[2]) >= 14:
-        # See pyproject.toml.
-        wanted = [each for each in wanted if not each.startswith("immutables==")]
-    run_here([*_PIP, "download", "--no-deps", f"--python-version={python}", f"--dest={wheels}", *wanted])
+def _resolve(wheel: Path, constraints: bytes, python: str, scratch: Path) -> Path:
+    """Return a file with the exact packages that the wheel needs in this version of Python. That takes uv,
+    because pip would choose them for the Python that it runs in."""
+    wanted, limits, pins = (scratch / name for name in ("wanted.txt", "constraints.txt", "pins.txt"))
+    # setuptools: for those who install from source.
+    wanted.write_text(f"h9s @ {wheel.absolute().as_uri()}\nsetuptools\nwheel\n")
+    limits.write_bytes(constraints)
+    options = [f"--python-version={python}", f"--constraints={limits}", f"--output-file={pins}"]
+    run_here([*_UV_PIP, "compile", "--system-certs", "--no-emit-package=h9s", *options, str(wanted)])
+    return pins
+
+
+def _download(pins: Path, python: str, wheels: Path) -> None:
+    """Get a wheel of each package. The few that publish none have no compiled code, and are built here."""
+    options = ["--no-deps", f"--python-version={python}", f"--dest={wheels}"]
+    run_here([*_PIP, "download", *options, f"--requirement={pins}"])
+    for source in list(wheels.glob("*.tar.gz")):
+        run_here([*_PIP, "wheel", "--no-deps", f"--wheel-dir={wheels}", str(source)])
+        source.unlink()
 
 
 @functools.cache

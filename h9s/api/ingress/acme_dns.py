@@ -115,14 +115,25 @@ def settings_in(secret: config_pb2.Secret) -> DnsSettings:
 
 def check_provider(provider: str, options: Mapping[str, str]) -> None:
     """Raise DnsError if there is no such provider, or it does not take these entries. Calls no provider."""
-    from lexicon._private.discovery import find_providers
-
     if provider == "rfc2136":
         tsig_access(options)
-    # `find_providers` tells whether a provider's packages are installed. If they are missing here, nothing is
-    # checked, because the servers may have them. `options_of` refuses an excluded or unknown provider.
-    elif provider in _EXCLUDED or find_providers().get(provider, True):
+    # If a provider's packages are missing here, nothing is checked, because the servers may have them.
+    # `options_of` refuses an excluded or unknown provider.
+    elif provider not in _providers() or _has_packages(provider):
         options_of(provider, options)
+
+
+def _providers() -> list[str]:
+    from lexicon._private.discovery import find_providers
+
+    return [name for name in find_providers() if name not in _EXCLUDED]
+
+
+def _has_packages(provider: str) -> bool:
+    """Return whether the packages are installed that one of `_providers` needs."""
+    from lexicon._private.discovery import find_missing_extras
+
+    return not find_missing_extras(provider)
 
 
 def options_of(provider: str, given: Iterable[str] = ()) -> dict[str, Any]:
@@ -130,16 +141,15 @@ def options_of(provider: str, given: Iterable[str] = ()) -> dict[str, Any]:
 
     Raises DnsError, also if others are given.
     """
-    from lexicon._private.discovery import find_providers, load_provider_module
+    from lexicon._private.discovery import load_provider_module
 
-    installed = {name: is_there for name, is_there in find_providers().items() if name not in _EXCLUDED}
-    if provider not in installed:
-        hint = suggestion(provider, ["rfc2136", *installed])
+    if provider not in _providers():
+        hint = suggestion(provider, ["rfc2136", *_providers()])
         # Tenants read this message, and the value may be a credential in the wrong entry. So it is quoted
         # only if it resembles the name of a provider.
         named = f"provider {provider!r}" if hint else "entry provider"
         raise DnsError(f"{SECRET}: its {named} is neither rfc2136 nor a provider of Lexicon{hint}")
-    if not installed[provider]:
+    if not _has_packages(provider):
         raise DnsError(
             f"{provider} needs more packages: run `h9s repair --add 'dns-lexicon[{provider}]'` on each"
             " machine that serves Ingresses"

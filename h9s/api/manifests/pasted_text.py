@@ -60,6 +60,8 @@ def stray_character(text: str, loader: Any) -> tuple[int, str] | None:
     try:
         for token in yaml.scan(text, Loader=loader):
             if isinstance(token, yaml.ScalarToken) and not token.plain:
+                assert token.start_mark is not None
+                assert token.end_mark is not None
                 starts.append((token.start_mark.line, token.start_mark.column))
                 ends.append((token.end_mark.line, token.end_mark.column))
     except yaml.MarkedYAMLError as error:

@@ -149,7 +149,7 @@ def dump(value: object) -> str:
 class _Loader(_SafeLoader):  # type: ignore[misc]
     """PyYAML's loader, with this module's rules for the types of plain scalars."""
 
-    yaml_implicit_resolvers: dict[str, Any] = {}  # noqa: RUF012 - PyYAML's own name and shape
+    yaml_implicit_resolvers: dict[str | None, Any] = {}  # noqa: RUF012 - PyYAML's own name and shape
 
 
 class _ReusingLoader(_Loader):
@@ -336,6 +336,9 @@ def _explained(error: yaml.YAMLError, text: str, source: str) -> InvalidError:
     mark = getattr(error, "problem_mark", None) or getattr(error, "context_mark", None)
     line = mark.line + 1 if mark else 0
     problem = getattr(error, "problem", None) or getattr(error, "reason", None) or str(error)
+    if problem == "exceeded maximum nesting depth":
+        # The scanner reads ahead, and can reach its own limit before `_check_limits` sees the nesting.
+        problem = "nested too deeply"
     lines = text.splitlines()
     if 0 < line <= len(lines) and "\t" in lines[line - 1]:
         problem += " (YAML is indented with spaces, not with tabs)"

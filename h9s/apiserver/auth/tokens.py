@@ -160,7 +160,8 @@ class Tokens:
             "jti": str(uuid.UUID(int=self._rng.getrandbits(128), version=4)),
             "nbf": now,
         }
-        token = jwt.encode(claims, keys.private, _ALGORITHM, {"kid": _key_id(keys.private.public_key())})
+        key = jwt.Key.load(keys.private, _ALGORITHM)
+        token = jwt.encode(claims, key, _ALGORITHM, {"kid": _key_id(keys.private.public_key())})
         if len(token) > MAX_TOKEN_BYTES:
             raise InvalidError(
                 f"the token would have more than {MAX_TOKEN_BYTES} bytes: give fewer audiences or groups"
@@ -270,7 +271,8 @@ def _verified_claims(text: str, keys: Mapping[str, ec.EllipticCurvePublicKey], i
             raise UnauthenticatedError(
                 "the token is from another cluster, or from a CA that has been removed"
             )
-        return jwt.decode(text, key, [_ALGORITHM], _ONLY_SIGNATURE, issuer=issuer)  # type: ignore[arg-type]
+        public = jwt.Key.load(key, _ALGORITHM)
+        return jwt.decode(text, public, [_ALGORITHM], _ONLY_SIGNATURE, issuer=issuer)  # type: ignore[arg-type]
     except (jwt.InvalidSignatureError, jwt.InvalidAlgorithmError):
         raise UnauthenticatedError("the token's signature is invalid") from None
     except (jwt.InvalidTokenError, ValueError, RecursionError):
@@ -311,7 +313,8 @@ def _token_of(claims: Mapping[str, Any]) -> Token:
         for name in ("node", "pod"):
             extra |= {f"{name}-{key}": value for key, value in own.get(name, {}).items() if value}
     if sync := claims.get(_SYNC_CLAIM, {}):
-        objects.append(("Lease", *sync["lease"]))
+        lease_namespace, lease_name, lease_uid = sync["lease"]
+        objects.append(("Lease", lease_namespace, lease_name, lease_uid))
     user = Identity(
         sync=sync.get("origin", ""),
         name=claims["sub"],

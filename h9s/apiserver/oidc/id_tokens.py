@@ -101,7 +101,7 @@ def verified_claims(text: str, keys: Sequence[Key], setting: Oidc) -> dict[str, 
                 try:
                     claims: dict[str, Any] = jwt.decode(
                         text,
-                        key.public,
+                        jwt.Key.load(key.public, header["alg"]),
                         key.algorithms,
                         dict(_OPTIONS),  # type: ignore[arg-type]
                         audience=setting.client_id,

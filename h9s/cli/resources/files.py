@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -46,7 +47,8 @@ def _split(text: str) -> list[str]:
     the current folder: it may come from an empty variable of a script."""
     if not text:
         raise CommandError("-f names no file")
-    if "," not in text or Path(text).exists():
+    # Before Python 3.14, `Path.exists` raises an error for a list that is too long to be a name.
+    if "," not in text or os.path.exists(text):
         return [text]
     return [part for part in text.split(",") if part]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import os
 import ssl
+import sys
 import tempfile
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
@@ -14,6 +14,7 @@ from typing import TypeVar
 from h9s.client.http.issuers import has_issued
 from h9s.client.http.streams import CHUNK_BYTES, ByteStream
 from h9s.errors import UnavailableError
+from h9s.files.in_memory import open_memory_file
 
 T = TypeVar("T")
 
@@ -99,8 +100,7 @@ def _client_context(
 def load_credential(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
     """Make a client's or a server's context show this certificate. Raises OSError."""
     # Python reads keys only from files. If possible this one is in memory, so a full disk does not matter.
-    in_memory = hasattr(os, "memfd_create")
-    with os.fdopen(os.memfd_create("credential"), "wb") if in_memory else tempfile.TemporaryFile() as file:
+    with open_memory_file("credential") if sys.platform == "linux" else tempfile.TemporaryFile() as file:
         file.write(certificate + b"\n" + key)
         file.flush()
         # Without a password, OpenSSL would ask the terminal for that of an encrypted key.

@@ -94,7 +94,11 @@ class Transport(BaseAdapter):
         url = request.url or ""
         if not url.startswith("https://"):
             raise AuthorityError(f"the authority names a URL without TLS: {url[:100]!r}", kind="garbage")
-        headers = {name: value for name, value in request.headers.items() if name != "Accept-Encoding"}
+        headers = {
+            name: value.decode("latin-1") if isinstance(value, bytes) else value
+            for name, value in request.headers.items()
+            if name != "Accept-Encoding"
+        }
         async with self._http.request(
             request.method or "GET", url, headers=headers, data=request.body, allow_redirects=False
         ) as answer:

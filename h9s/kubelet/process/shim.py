@@ -40,6 +40,8 @@ READ_BYTES = 64 * 1024
 #: Options of prctl(2).
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
+#: The number of pidfd_open(2), which is the same on x86-64 and arm64.
+SYS_PIDFD_OPEN = 434
 CANNOT_RUN = "ContainerCannotRun"
 
 
@@ -178,7 +180,7 @@ def become(config: dict[str, Any], ends: tuple[int, int, int], problem_write: in
 
 def copy_output(pid: int, outputs: dict[int, str], log: Log) -> None:
     """Write the output to the log until the main process ends."""
-    ended = os.pidfd_open(pid)
+    ended = pidfd_open(pid)
     poll = select.poll()
     poll.register(ended, select.POLLIN)
     for descriptor in outputs:
@@ -344,6 +346,18 @@ def write_json(name: str, content: dict[str, Any]) -> None:
     with open(temporary, "w", encoding="utf-8") as file:
         json.dump(content, file)
     os.rename(temporary, name)
+
+
+def pidfd_open(pid: int) -> int:
+    """Do what `os.pidfd_open` does, also in conda's builds of Python, which lack that function."""
+    if hasattr(os, "pidfd_open"):
+        return os.pidfd_open(pid)
+    import ctypes
+
+    descriptor: int = ctypes.CDLL(None, use_errno=True).syscall(SYS_PIDFD_OPEN, pid, 0)
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return descriptor
 
 
 def prctl(option: int, value: int) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from h9s.kubelet.process import records
+from h9s.kubelet.process.shim import pidfd_open
 
 
 class ProcessWatcher:
@@ -24,7 +25,7 @@ class ProcessWatcher:
         if key in self._watched:
             return True
         try:
-            descriptor = os.pidfd_open(record["pid"])
+            descriptor = pidfd_open(record["pid"])
         except ProcessLookupError:
             return False
         # The pid may have been reused before it was opened.

@@ -26,7 +26,7 @@ from h9s.syntax.image_names import is_reference
     "--base",
     metavar="IMAGE",
     help=f"The base image, which must contain Python. `{SCRATCH}` uses this machine's Python.  [default: "
-    f"{python_image()}, or {SCRATCH} if no registry has it]",
+    f"python:VERSION-slim for the Python that runs h9s, or {SCRATCH} if no registry has it]",
 )
 def command(names: tuple[str, ...], base: str | None) -> None:
     """Build a container image of the installed version in this machine's Docker Engine.

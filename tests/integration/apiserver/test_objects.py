@@ -171,7 +171,9 @@ async def test_a_follower_redirects_writes_and_serves_reads():
         with pytest.raises(grpc.aio.AioRpcError) as caught:
             await stub.Commit(api_pb2.CommitRequest(operations=[operations.create(pod())]))
         assert caught.value.code() is grpc.StatusCode.FAILED_PRECONDITION
-        detail = api_pb2.ErrorDetail.FromString(dict(caught.value.trailing_metadata())["h9s-error-bin"])
+        encoded = dict(caught.value.trailing_metadata())["h9s-error-bin"]
+        assert isinstance(encoded, bytes)
+        detail = api_pb2.ErrorDetail.FromString(encoded)
         assert (detail.reason, detail.leader_address) == (NotLeaderError.reason, "10.0.0.2:7400")
         found = await stub.List(api_pb2.ListRequest(key=operations.key_of(core_pb2.Namespace)))
         assert len(found.objects) == len(SYSTEM_NAMESPACES)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from tests.integration.gateway.custom.widgets import WIDGETS, define, widget
 from tests.integration.gateway.objects import (
     DEPLOYMENT,
@@ -23,7 +25,7 @@ NAMED = {"metadata": {"name": "web"}}
 SCALE = {**NAMED, "spec": {"replicas": 3}}
 DEBUGGER = {"spec": {"ephemeralContainers": [{"name": "debug", "image": "debug:1"}]}}
 #: In this order, each as the permissions that it needs, method, path, media type and body.
-REQUESTS = [
+REQUESTS: list[tuple[list[str], str, str, str, Any]] = [
     (["create configmaps"], "POST", MAPS, JSON, config_map("web")),
     (["get configmaps web"], "GET", f"{MAPS}/web", JSON, None),
     (["list configmaps"], "GET", MAPS, JSON, None),

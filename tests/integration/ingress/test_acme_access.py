@@ -84,14 +84,14 @@ async def test_a_node_writes_only_accounts_and_the_certificates_that_h9s_has_mad
 async def test_a_node_writes_no_certificate_that_is_left_to_others_and_nothing_beside_one():
     async with serving() as cluster, cluster.client() as admin, cluster.client("n1", pki.ROLE_NODE) as node:
         await allow_acme(admin)
-        for name, secret, annotations in (
+        for name, secret, more_annotations in (
             ("made", "made", {}),
             ("managed", "managed", {"cert-manager.io/issuer": "own"}),
             ("willing", "shared", {}),
             ("unwilling", "shared", {acme.ACME_ANNOTATION: "false"}),
         ):
             (one,) = codec.load_manifests(ingress(name, "a.example", "web", tls=secret))
-            one.metadata.annotations.update(annotations)
+            one.metadata.annotations.update(more_annotations)
             await admin.create(one)
         refused = [issued("managed"), issued("shared")]
         for more in (

@@ -38,7 +38,7 @@ esac
 _RECIPE = Recipe(
     entrypoint=["entrypoint"],
     command=["--all-namespaces"],
-    packages=["python3", "postgresql-15", "libstdc++6"],
+    packages=["python3", "postgresql-15", "libstdc++6", "libatomic1"],
     files={
         "usr/local/bin/entrypoint": _ENTRYPOINT,
         # The scripts that come with the packages name this machine's interpreter.

@@ -14,7 +14,8 @@ from h9s.local_cluster.settings import Engine, choose_runtime
 WITHOUT_LINUX = """
 import asyncio, importlib, os, pkgutil, signal, sys, click
 sys.modules.update(dict.fromkeys("fcntl termios tty pty pwd grp resource uvloop pyroute2".split()))
-del os.geteuid, os.fchmod, os.pread, os.killpg, os.memfd_create, signal.SIGWINCH, signal.SIGKILL
+del os.geteuid, os.fchmod, os.pread, os.killpg, signal.SIGWINCH, signal.SIGKILL
+vars(os).pop("memfd_create", None)
 """
 
 

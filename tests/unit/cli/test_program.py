@@ -330,7 +330,19 @@ def test_output_that_cannot_be_written_is_one_line_on_stderr(line: str) -> None:
 
 
 def test_a_file_error_is_not_reported_as_an_output_error(tmp_path: Path) -> None:
-    text = "kind: Pod, " * 40
-    program = [sys.executable, "-m", "h9s.cli", "apply", "-f", text]
+    # Root may list any folder, so the refusal is imitated.
+    script = (
+        "import pathlib, runpy\n"
+        "def refuse(folder): raise PermissionError(13, 'Permission denied', str(folder))\n"
+        "pathlib.Path.iterdir = refuse\n"
+        "runpy.run_module('h9s.cli', run_name='__main__')"
+    )
+    program = [sys.executable, "-c", script, "apply", "-f", str(tmp_path)]
     done = subprocess.run(program, capture_output=True, text=True, check=False, cwd=tmp_path)
-    assert (done.returncode, done.stderr) == (1, f"error: cannot use {text}: File name too long\n")
+    assert (done.returncode, done.stderr) == (1, f"error: cannot use {tmp_path}: Permission denied\n")
+
+
+def test_a_list_of_files_may_be_longer_than_the_name_of_one(tmp_path: Path) -> None:
+    program = [sys.executable, "-m", "h9s.cli", "apply", "-f", ",".join(["web.yaml"] * 40)]
+    done = subprocess.run(program, capture_output=True, text=True, check=False, cwd=tmp_path)
+    assert (done.returncode, done.stderr) == (1, "error: the file web.yaml does not exist\n")

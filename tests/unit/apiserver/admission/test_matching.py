@@ -1,6 +1,7 @@
 """Which requests rules and selectors select."""
 
 import copy
+from typing import Any
 
 import pytest
 
@@ -19,7 +20,9 @@ MARKED = meta_pb2.LabelSelector(match_labels={"check": "yes"})
 
 
 def rule(**fields):
-    everything = {name: ["*"] for name in ("operations", "api_groups", "api_versions", "resources")}
+    everything: dict[str, Any] = {
+        name: ["*"] for name in ("operations", "api_groups", "api_versions", "resources")
+    }
     return admission_policies_pb2.NamedRuleWithOperations(**everything | fields)
 
 

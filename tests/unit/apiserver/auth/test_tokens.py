@@ -31,7 +31,7 @@ def test_others_verify_kubernetes_claims_with_the_key_set():
     tokens = tokens_of(OLD)
     token = sign(tokens, core_pb2.Pod(metadata=meta_pb2.ObjectMeta(name="p", namespace="shop", uid="u2")))
     key = jwt.PyJWKSet.from_dict(json.loads(tokens.key_set()))[jwt.get_unverified_header(token)["kid"]]
-    claims = jwt.decode(token, key.key, ["ES256"], audience=ISSUER, issuer=ISSUER)
+    claims = jwt.decode(token, key, ["ES256"], audience=ISSUER, issuer=ISSUER)
     assert claims["sub"] == "system:serviceaccount:shop:app"
     assert claims["exp"] - claims["iat"] == 600
     assert claims["kubernetes.io"] == {
@@ -71,7 +71,7 @@ def test_bad_tokens_are_told_why():
         ("a" * 5000, "longer than 4096"),
         (f"{head}.{sign(tokens).split('.')[1]}.{signature}", "signature is invalid"),
         (jwt.encode({"iss": ISSUER}, "", "none", kid), "signature is invalid"),
-        (jwt.encode({"iss": ISSUER}, "k" * 32, "HS256", kid), "signature is invalid"),
+        (jwt.encode({"iss": ISSUER}, jwt.Key.load("k" * 32, "HS256"), "HS256", kid), "signature is invalid"),
         (sign(tokens_of(NEW)), "another cluster"),
         (sign(tokens_of(OLD, Fast())), "clocks of the apiservers"),
         (sign(tokens, audiences=["vault"]), "is for the audiences"),

@@ -136,14 +136,17 @@ async def test_only_id_tokens_with_a_public_key_of_the_provider_count(world):
     provider = world.provider(client_secret=secret)
     for token, message in (
         (Issuer(world.url).sign(NOW), "no public key"),
-        (jwt.encode(claims, secret, "HS256", header), "no public key"),
+        (jwt.encode(claims, jwt.Key.from_secret(secret), "HS256", header), "no public key"),
         (jwt.encode(claims, "", "none", header), "no public key"),
-        (jwt.encode(claims, world.key, "ES256", header | {"typ": "logout+jwt"}), "not an ID token"),
+        (
+            jwt.encode(claims, jwt.Key.load(world.key, "ES256"), headers=header | {"typ": "logout+jwt"}),
+            "not an ID token",
+        ),
         ("not.a.token", "malformed"),
     ):
         with pytest.raises(UnauthenticatedError, match=message):
             await provider.verify(token)
-    assert await provider.verify(jwt.encode(claims, world.key, "ES256"))
+    assert await provider.verify(jwt.encode(claims, jwt.Key.load(world.key, "ES256")))
 
 
 def test_keys_that_cannot_sign_are_left_out(world):
@@ -160,8 +163,8 @@ def test_keys_that_cannot_sign_are_left_out(world):
     keys = id_tokens.keys_in({"keys": listed})
     assert len(keys) == 2
     for token in (
-        jwt.encode(world.claims(NOW), strong, "PS256"),
-        jwt.encode(world.claims(NOW), edwards, "EdDSA"),
+        jwt.encode(world.claims(NOW), jwt.Key.load(strong, "PS256")),
+        jwt.encode(world.claims(NOW), jwt.Key.load(edwards, "EdDSA")),
     ):
         assert id_tokens.verified_claims(token, keys, SETTING) == world.claims(NOW)
 

@@ -1,6 +1,7 @@
 """What a conversion webhook may do to an object."""
 
 import json
+from typing import Any
 
 import pytest
 
@@ -11,7 +12,12 @@ from h9s.apiserver.webhooks.envelope import CallError, Envelope
 
 V2 = "example.com/v2"
 ENVELOPE = Envelope("apiextensions.k8s.io/v1", "ConversionReview", "u1")
-METADATA = {"name": "w", "uid": "w1", "labels": {"a": "b"}, "finalizers": ["example.com/keep"]}
+METADATA: dict[str, Any] = {
+    "name": "w",
+    "uid": "w1",
+    "labels": {"a": "b"},
+    "finalizers": ["example.com/keep"],
+}
 
 
 def version(name, **properties):

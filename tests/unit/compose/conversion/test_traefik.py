@@ -158,7 +158,8 @@ def is_closed(text, router="web-site", **flags):
 )
 @pytest.mark.parametrize("place", ["labels", "deploy"])
 def test_a_protection_beside_the_routers_middlewares_closes_it(labels, place):
-    own, deploy = (labels, {}) if place == "labels" else ({}, labels)
+    own = labels if place == "labels" else {}
+    deploy = labels if place == "deploy" else {}
     assert is_closed(stack_with(_OPEN | _SSO | own, deploy=deploy))
 
 

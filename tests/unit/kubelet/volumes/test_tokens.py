@@ -138,7 +138,8 @@ async def test_a_stored_token_that_has_expired_is_replaced_before_a_container_st
     api = Issuer()
     api.refusal = refusal
     async with new_client(api) as client:
-        stored = jwt.encode({"exp": client.clock.wall() + seconds_left}, "k" * 32).encode()
+        key = jwt.Key.load("k" * 32, "HS256")
+        stored = jwt.encode({"exp": client.clock.wall() + seconds_left}, key).encode()
         tokens = ServiceAccountTokens(client, on_change=lambda _: None)
         found = await tokens.get(admitted(), TokenSpec("", 3600), stored=lambda: stored)
         assert found == (b"token-1" if is_replaced else stored)
