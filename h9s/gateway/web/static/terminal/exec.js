@@ -31,6 +31,7 @@ export class ExecSession {
   /** `size`: `{columns, rows}`. `onoutput` gets bytes. */
   constructor(pod, container, size, onoutput) {
     const query = { container, command: COMMAND, stdin: true, stdout: true, tty: true };
+    /** @type {PromiseWithResolvers<void>} */
     const { promise, resolve: start } = Promise.withResolvers();
     this.#started = Promise.race([promise, sleep(START_MS)]);
     this.#size = size;
