@@ -137,11 +137,13 @@ def _lock_process() -> None:
 def _keep_modules_reachable() -> None:
     """Open the folders with modules while this is still root, and import through these descriptors.
 
-    h9s may be installed below a folder that only root can enter, as pipx does it.
+    h9s may be installed below a folder that only root can enter, as pipx does it, and so may Python.
     """
-    import h9s
+    import h9s  # noqa: F401 - it must be among the packages
 
-    for folders in (sys.path, h9s.__path__):
+    # A package that is loaded already finds its submodules through a list of its own.
+    of_packages = [each.__path__ for each in sys.modules.values() if "__path__" in vars(each)]
+    for folders in (sys.path, *of_packages):
         folders[:] = [f"/proc/self/fd/{os.open(folder, os.O_PATH)}" for folder in folders]
 
 
