@@ -87,12 +87,16 @@ def _read(file: Path) -> bytes:
 def _download(address: str) -> bytes:
     # Imported here because these modules load slowly and few commands need them.
     from http.client import HTTPException
+    from urllib.error import HTTPError
     from urllib.request import urlopen
 
     try:
         with urlopen(address, timeout=_DOWNLOAD_TIMEOUT) as response:
             data: bytes = response.read(_DOWNLOAD_LIMIT + 1)
     except (OSError, HTTPException, ValueError) as error:
+        if isinstance(error, HTTPError):
+            # It is also the response, and keeps the connection open.
+            error.close()
         raise CommandError(f"cannot read {address}: {error}") from error
     if len(data) > _DOWNLOAD_LIMIT:
         raise CommandError(f"{address} is longer than {_DOWNLOAD_LIMIT} bytes")
