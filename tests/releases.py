@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import subprocess
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 from typing import NamedTuple
 
@@ -32,6 +34,9 @@ RELEASES = (
 )
 #: The "previous version" of all guarantees.
 LAST_RELEASE = RELEASES[0]
+#: The feature level of the first release that runs without the library immutables.
+_WITHOUT_IMMUTABLES = 7
+_CONSTRAINTS = Path(__file__).parents[1] / "h9s/constraints.txt"
 
 
 def release_of(version: str) -> Release:
@@ -65,5 +70,13 @@ def python_of(release: Release) -> tuple[str, ...]:
         metadata.write_text(f"Metadata-Version: 2.1\nName: h9s\nVersion: {version}\n")
 
     # It is kept between runs, so that its modules are compiled only once.
-    folder = cached(f"h9s-{release.commit}", fill)
-    return ("env", f"PYTHONPATH={folder}", "PYTHONSAFEPATH=1", sys.executable)
+    folders = [cached(f"h9s-{release.commit}", fill)]
+    if release.feature_level < _WITHOUT_IMMUTABLES and find_spec("immutables") is None:
+        folders.append(cached(f"immutables-{sys.implementation.cache_tag}", _build_immutables))
+    return ("env", f"PYTHONPATH={os.pathsep.join(map(str, folders))}", "PYTHONSAFEPATH=1", sys.executable)
+
+
+def _build_immutables(_: Path, folder: Path) -> None:
+    """The library has no wheel for Python 3.14, so this needs a C compiler."""
+    options = ["--quiet", "--no-deps", f"--constraint={_CONSTRAINTS}", f"--target={folder}"]
+    subprocess.run([sys.executable, "-m", "pip", "install", *options, "immutables"], check=True)
