@@ -190,9 +190,9 @@ function topBar(isMenuOpen, toggleMenu) {
     select("Namespace", options, route.params.namespace ?? "", (namespace) => setParams({ namespace })),
     h(
       "button",
-      { type: "button", class: "button search-button", "aria-label": "Search", onclick: openSearch },
+      { type: "button", class: "button search-button", "aria-label": "Search Ctrl K", onclick: openSearch },
       icon("search"),
-      h("span", null, "Search"),
+      h("span", null, "Search "),
       h("kbd", { "aria-hidden": true }, "Ctrl K"),
     ),
     h("span", { class: "connection", id: "connection" }, status(connection())),
