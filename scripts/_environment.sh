@@ -20,10 +20,11 @@ fail() {
 
 # find_python [PROGRAM]: PYTHON comes first, then the program, then the system's Python.
 find_python() {
-  local candidate system=/usr/bin/python3
+  local candidate preferred=${1:-} system=/usr/bin/python3
+  [ -z "$preferred" ] || "$preferred" -c 'import ensurepip' 2>/dev/null || preferred=''
   # The distribution's Python is optimized. One from pyenv takes 1.5 times as long.
   $system -c 'import ensurepip' 2>/dev/null || system=''
-  for candidate in ${PYTHON:+"$PYTHON"} "$@" $system python3 python3.14 python3.13 python3.12 python3.11; do
+  for candidate in ${PYTHON:+"$PYTHON"} $preferred $system python3 python3.14 python3.13 python3.12 python3.11; do
     if "$candidate" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
       echo "$candidate"
       return
@@ -34,10 +35,10 @@ find_python() {
 }
 
 create_environment() {
-  local folder=$1 python preferred=()
+  local folder=$1 python preferred=''
   # The oldest libraries have no wheels for a new Python, so they get the system's.
-  [ "$folder" = "$lowest" ] || preferred=("python$(cat "$root/.python-version")")
-  python=$(find_python ${preferred[@]+"${preferred[@]}"}) || exit 1
+  [ "$folder" = "$lowest" ] || preferred=python$(cat "$root/.python-version")
+  python=$(find_python "$preferred") || exit 1
   "$python" -c 'import venv, ensurepip' 2>/dev/null ||
     fail "$python has no venv module: apt-get install python3-venv"
   echo "creating the virtual environment $folder with $("$python" --version) ..." >&2

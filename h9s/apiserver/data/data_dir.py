@@ -17,6 +17,7 @@ from typing import NamedTuple
 import yaml
 
 from h9s.errors import UsageError, usage_error_from_os
+from h9s.files import presence
 from h9s.files.durable import ORDINARY, replacing, sync_paths
 
 FILE_NAME = "identity.yaml"
@@ -57,8 +58,8 @@ def initialize(data_dir: Path, *, cluster_id: str, replica_id: str, incarnation:
 
 def require_empty(data_dir: Path) -> None:
     """Raise UsageError if the folder is used already."""
-    if data_dir.is_dir() and any(data_dir.iterdir()):
-        if (data_dir / FILE_NAME).exists():
+    if presence.is_dir(data_dir) and any(data_dir.iterdir()):
+        if presence.exists(data_dir / FILE_NAME):
             raise UsageError(f"{data_dir} is already initialized: remove it to start over with an empty one")
         raise UsageError(f"{data_dir} is not empty, and does not contain a replica's data")
 

@@ -12,6 +12,7 @@ from h9s.apiserver.data.replica_repair import founding_configuration, timestamp
 from h9s.apiserver.settings import Settings
 from h9s.clock import Clock
 from h9s.errors import UsageError
+from h9s.files import presence
 from h9s.files.durable import sync_paths
 from h9s.raft.log.storage import FileStorage
 from h9s.raft.members.configuration import Configuration, Member
@@ -69,7 +70,7 @@ def recover(
         peer_address=own.peer_address,
     )
     try:
-        if new.exists():
+        if presence.exists(new):
             shutil.rmtree(new)
         revision = create_recovered_log(
             new,
@@ -88,7 +89,7 @@ def recover(
 def finish_interrupted(folder: Path, identity: DataIdentity, *, clock: Clock) -> bool:
     """Finish an interrupted `recover`. Return whether there was one. Raises UsageError."""
     snapshots = folder / _NEW / SNAPSHOTS
-    if not snapshots.is_dir():
+    if not presence.is_dir(snapshots):
         return False
     files = SnapshotFiles(FileStorage(snapshots), identity=identity.cluster_id)
     latest = files.latest()
@@ -114,7 +115,7 @@ def _replace_data(folder: Path, clock: Clock) -> Path:
     """
     new = folder / _NEW
     aside = folder / data_dir.SET_ASIDE
-    if (new / JOURNAL).is_dir():
+    if presence.is_dir(new / JOURNAL):
         aside = data_dir.set_aside(folder, name=timestamp(clock), but=_NEW)
         (new / JOURNAL).rename(folder / JOURNAL)
         sync_paths(folder, new)

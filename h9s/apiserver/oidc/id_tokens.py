@@ -119,7 +119,6 @@ def verified_claims(text: str, keys: Sequence[Key], setting: Oidc) -> dict[str, 
 
 
 def _checked(claims: dict[str, Any], setting: Oidc) -> dict[str, Any]:
-    # The issuer is compared here, because PyJWT 2.10.0 would accept a substring of the right one.
     if claims.get("iss") != setting.issuer:
         raise UnauthenticatedError(f"the ID token is not from {setting.issuer}")
     times = (claims["exp"], claims["iat"], claims.get("nbf", 0))

@@ -36,6 +36,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
 from h9s.api.volumes.replication import Offer
 from h9s.errors import DiskFullError
+from h9s.files import presence
 from h9s.files.durable import PRIVATE, sync_paths
 
 #: The name of a copy's ext4 image, and of the subfolder in it that pods get. They do not get the top folder,
@@ -109,7 +110,7 @@ class CopyFiles:
     def free_bytes(self, *, without_snapshots: bool = False) -> int:
         """Return how many bytes copies may still take. With `without_snapshots`, count as if the snapshots
         had been removed."""
-        disk = os.statvfs(self.root if self.root.exists() else self.root.parent)
+        disk = os.statvfs(self.root if presence.exists(self.root) else self.root.parent)
         free = disk.f_bavail * disk.f_frsize - self._reserve(disk.f_blocks * disk.f_frsize)
         if without_snapshots:
             # A snapshot may be removed at this moment.
@@ -171,12 +172,12 @@ class CopyFiles:
 
     def remove(self, folder: Path) -> None:
         """Remove a copy in one step."""
-        if folder.exists():
+        if presence.exists(folder):
             shutil.rmtree(folder.rename(self.free_scratch(folder.name)))
 
     def set_aside(self, folder: Path) -> None:
         """Take a copy out of use like `remove`, but keep its files."""
-        if folder.exists():
+        if presence.exists(folder):
             (self.root / SET_ASIDE).mkdir(exist_ok=True)
             folder.rename(self.root / SET_ASIDE / folder.name)
 
@@ -198,7 +199,7 @@ class CopyFiles:
         self.root.mkdir(exist_ok=True, mode=0o700)
         path = self.root / "scratch" / name
         path.parent.mkdir(exist_ok=True)
-        if path.exists():
+        if presence.exists(path):
             shutil.rmtree(path)
         return path
 

@@ -22,6 +22,7 @@ from h9s.api.volumes import replication
 from h9s.api.volumes.replication import Offer
 from h9s.clock import system_random
 from h9s.concurrency.time_limit import is_set_within
+from h9s.files import presence
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.replication import block_devices, drbd, fence_trial, fencing, firewall, support
 from h9s.kubelet.replication.files import MIB, CopyFiles
@@ -112,7 +113,9 @@ class ReplicationHost:
         notes = {note.record.metadata.name: note for note in readable}
         self._unreadable = [folder for folder, note in found.items() if note not in notes.values()]
         attached = (
-            {each.volume: each for each in block_devices.attachments()} if self._store.root.exists() else {}
+            {each.volume: each for each in block_devices.attachments()}
+            if presence.exists(self._store.root)
+            else {}
         )
         copies = {name: self.new_copy(name) for name in notes.keys() | attached.keys()}
         for name, copy in copies.items():
@@ -285,7 +288,7 @@ class ReplicationHost:
 async def detach_all(data_dir: Path) -> None:
     """Detach the copies of a howbelet whose pods are gone, and keep their files. Raises H9sError, OSError."""
     store = CopyFiles(data_dir)
-    if not store.root.exists():
+    if not presence.exists(store.root):
         return
 
     async def spare(_: Collection[str]) -> None:

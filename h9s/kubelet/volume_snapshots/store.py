@@ -22,6 +22,7 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
+from h9s.files import presence
 from h9s.files.durable import ORDINARY, replacing, sync_paths
 from h9s.kubelet.kernel.remove_tree import remove_tree
 
@@ -128,7 +129,7 @@ class VolumeSnapshotStore:
         (self._own / "unbound" / name).unlink()
 
     def _remove_volume(self, name: str) -> None:
-        if (self.root / name).exists():
+        if presence.exists(self.root / name):
             remove_tree(self.root / name)
 
     def make_root(self) -> None:
@@ -143,4 +144,4 @@ class VolumeSnapshotStore:
 
     def _list(self, name: str) -> list[Path]:
         folder = self._own / name
-        return list(folder.iterdir()) if folder.exists() else []
+        return list(folder.iterdir()) if presence.exists(folder) else []

@@ -7,6 +7,7 @@ import os
 from pathlib import Path
 from typing import Protocol
 
+from h9s.files import presence
 from h9s.files.durable import sync_paths
 from h9s.raft.metrics import SYNC_SECONDS
 
@@ -76,7 +77,7 @@ class FileStorage:
         sync_paths(folder.parent)
 
     def names(self) -> list[str]:
-        return sorted(path.name for path in self._folder.iterdir() if path.is_file())
+        return sorted(path.name for path in self._folder.iterdir() if presence.is_file(path))
 
     def read(self, name: str) -> bytes:
         return (self._folder / name).read_bytes()

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from h9s.errors import H9sError
+from h9s.files import presence
 from h9s.raft.errors import JournalCorruptError, JournalError
 from h9s.raft.log.entries import CONFIGURATION_COMMAND, STATE_MACHINE_COMMAND, Entry, decode_entry
 from h9s.raft.log.journal_recovery import Replayed, replay
@@ -54,11 +55,11 @@ def inspect(data_dir: Path, *, cluster_id: str, replica_id: str) -> DataReport:
     """Read journal and snapshots, and rebuild the state. Damage becomes `problems`."""
     report = DataReport()
     try:
-        if (data_dir / JOURNAL).is_dir():
+        if presence.is_dir(data_dir / JOURNAL):
             report.journal = replay(FileStorage(data_dir / JOURNAL), identity=f"{cluster_id}/{replica_id}")
     except JournalCorruptError as error:
         report.problems.append(error.message)
-    if (data_dir / SNAPSHOTS).is_dir():
+    if presence.is_dir(data_dir / SNAPSHOTS):
         _inspect_snapshots(report, data_dir / SNAPSHOTS, cluster_id)
     if not report.problems:
         try:
@@ -76,14 +77,14 @@ def configuration_before_damage(data_dir: Path, *, cluster_id: str, replica_id: 
     """
     found: Configuration | None = None
     start = 0
-    if (data_dir / SNAPSHOTS).is_dir():
+    if presence.is_dir(data_dir / SNAPSHOTS):
         files = SnapshotFiles(FileStorage(data_dir / SNAPSHOTS), identity=cluster_id, examine_only=True)
         if latest := files.latest():
             start = latest.last_index
             encoded = files.configuration_of(files.content(latest), name=latest.name)
             found = Configuration.decode(encoded) if encoded else None
     log = Replayed()
-    if (data_dir / JOURNAL).is_dir():
+    if presence.is_dir(data_dir / JOURNAL):
         with suppress(JournalCorruptError):
             replay(FileStorage(data_dir / JOURNAL), identity=f"{cluster_id}/{replica_id}", found=log)
     for entry in log.entries:
