@@ -93,6 +93,8 @@ def _write_archive(archive: Path) -> None:
 
 def _append(archive: Path, source: Path, target: str, *, owner: int = 0) -> None:
     options = [f"--transform=s,^[^/]*,{target},S", f"--owner={owner}", "--group=0", "--mode=a+rX"]
+    # uv links equal files, and the archive's format has no room for the long names of such links.
+    options.append("--hard-dereference")
     options += [f"--exclude={pattern}" for pattern in _UNUSED_FILES]
     subprocess.run(["tar", "--append", "-f", archive, *options, source.name], cwd=source.parent, check=True)
 
