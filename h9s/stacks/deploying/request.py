@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
@@ -63,6 +63,11 @@ class DeployRequest:
     prune: bool = False
     #: Let services lose volumes that the files no longer mount.
     unmount_volumes: bool = False
+    #: Create new volumes empty, even if a node's Docker has the project's volumes with data.
+    start_empty: bool = False
+    #: The full ids or the names of Docker's containers that the caller stops for good before the stack
+    #: starts. The deploy neither refuses nor warns because of them.
+    replaced_containers: Collection[str] = ()
     #: Ask the registries which images the tags stand for now.
     pull: bool = False
     #: Refuse if one of the stack's objects has changed since this revision of the cluster's store.
