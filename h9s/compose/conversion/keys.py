@@ -16,13 +16,11 @@ from typing import Any
 
 from h9s.compose.conversion.notes import Note, summarize
 from h9s.compose.project import KeyPath, Model, Places
+from h9s.compose.reading.short_syntax import boolean, text_of
 from h9s.errors import InvalidError
 from h9s.syntax.durations import parse_duration
 from h9s.syntax.suggestions import suggestion
 
-_BOOLEANS = dict.fromkeys(("true", "yes", "y", "on"), True) | dict.fromkeys(
-    ("false", "no", "n", "off"), False
-)
 _SIZE = re.compile(r"([0-9]{1,18}(?:\.[0-9]+)?|\.[0-9]+) ?(?:([kmgtp])i?)?b?", re.IGNORECASE)
 _WEEKS = re.compile(r"^([0-9]{1,9})w")
 _LARGEST = 2**31 - 1
@@ -44,10 +42,34 @@ _REASONS = {
     **dict.fromkeys(("blkio_config", "pids", "pids_limit", "memswap_limit", "mem_swappiness"), _LIMITS),
     **dict.fromkeys(("uid", "gid"), "the file belongs to root, and every user in the container can read it"),
 }
+#: The values with which a key asks for what a container gets anyway, as `text_of` writes them. They need no
+#: warning, and neither does an empty text, which is what a variable without a value leaves.
+_DEFAULTS = {
+    "cgroup": ("private",),
+    "com.docker.network.bridge.default_bridge": ("false",),
+    "com.docker.network.bridge.enable_icc": ("true",),
+    "com.docker.network.bridge.enable_ip_masquerade": ("true",),
+    "com.docker.network.bridge.host_binding_ipv4": ("0.0.0.0",),
+    "com.docker.network.enable_ipv6": ("false",),
+    "cpu_shares": ("0", "1024"),
+    "enable_ipv4": ("true",),
+    "enable_ipv6": ("false",),
+    "interface_name": ("eth0",),
+    "isolation": ("default",),
+    "recursive": ("enabled",),
+    "runtime": ("runc", "io.containerd.runc.v2"),
+    "use_service_name_alias": ("true",),
+    "userns_mode": ("host",),
+    **dict.fromkeys(("mem_swappiness", "pids", "pids_limit"), ("-1",)),
+    **dict.fromkeys(
+        ("cpu_count", "cpu_percent", "cpu_period", "cpu_quota", "cpu_rt_period", "cpu_rt_runtime"), ("0",)
+    ),
+    **dict.fromkeys(("gw_priority", "memswap_limit", "oom_score_adj", "priority"), ("0",)),
+}
 #: Keys that a program hardly misses if they are ignored. Their warnings come last.
 _HARMLESS = {
     *("annotations", "attach", "cache_from", "cache_to", "develop", "isolation", "labels", "logging"),
-    *("monitor", "rollback_config", "selinux"),
+    *("monitor", "no_cache_filter", "provenance", "rollback_config", "sbom", "selinux"),
 }
 #: Keys without which a service still does all its work. Any other that is ignored counts as a lost function.
 _MINOR = {
@@ -139,10 +161,11 @@ class Keys:
         return [self._child((key, index), entry) for index, entry in enumerate(self.take(key, ()))]
 
     def boolean(self, key: str) -> bool:
-        text = str(self.take(key, False)).lower()
-        if text not in _BOOLEANS:
-            raise self.error(key, f"expected true or false, got {text!r}")
-        return _BOOLEANS[text]
+        written = self.take(key, False)
+        value = boolean(written)
+        if value is None:
+            raise self.error(key, f"expected true or false, got {str(written).lower()!r}")
+        return value
 
     def number(self, key: str, default: float = 0) -> float:
         value = self.take(key, default)
@@ -215,7 +238,7 @@ class Keys:
         """Yield the notes of this mapping and of those below it, and one for each key that was not taken."""
         yield from self._notes
         for key, value in self._values.items():
-            if key in self._taken or value in (None, [], {}):
+            if key in self._taken or value in (None, "", [], {}) or text_of(value) in _DEFAULTS.get(key, ()):
                 continue
             if key.startswith("x-h9s"):
                 message = (
@@ -228,8 +251,8 @@ class Keys:
             is_needless_relabel = key == "bind" and value.keys() == {"selinux"}
             if key.startswith("x-") or is_needless_relabel:
                 continue
-            # A key that is set to false asks for no function, so none is lost.
-            is_loss = key not in _HARMLESS | _MINOR and value is not False
+            # A key that is set to false asks for no function, unless its default is another value.
+            is_loss = key not in _HARMLESS | _MINOR and (value is not False or key in _DEFAULTS)
             message = f"ignored: {_REASONS.get(key, 'it has no counterpart in h9s')}"
             if is_loss:
                 message += f"; {_ADVICE.get(key, _LAST_RESORT)}"

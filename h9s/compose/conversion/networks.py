@@ -122,7 +122,9 @@ def _ports(service: Service, taken: _Published) -> tuple[list[Model], list[Model
     """Publish the ports. Returns all of the container's ports that the file names, and the published ones."""
     keys = service.keys
     if "hostNetwork" in service.pod and keys.peek("ports"):
+        # Docker ignores both keys too.
         keys.note("ports", "ignored: with network_mode host, the container uses the ports of its machine")
+        keys.take("expose")
         return [], []
     ports = _Ports()
     for entry in keys.entries("ports"):
@@ -299,9 +301,7 @@ def _network(service: Service, name: str) -> _Network:
     """Label the pod as a member of the network, and return the network."""
     stack = service.stack
     keys = stack.entry("networks", name)
-    keys.accept("driver", "bridge", "overlay")
-    keys.accept("enable_ipv4", True)
-    keys.accept("enable_ipv6", False)
+    keys.accept("driver", "bridge", "overlay", "default")
     for option in (options := keys.section("driver_opts")):
         if option == "encrypted":
             options.lose(
@@ -309,6 +309,8 @@ def _network(service: Service, name: str) -> _Network:
             )
         elif option.endswith(".mtu"):
             options.note(option, "ignored: the cluster's network sets the MTU of all pods", harmless=True)
+        elif option == "com.docker.network.bridge.name":
+            options.note(option, "ignored: there is no such interface, so firewall rules cannot name it")
     # Every network is attachable here: any pod with its label is a member.
     keys.take("attachable")
     if is_shared(stack, name):

@@ -104,6 +104,7 @@ def _validator() -> Any:
     keywords = {
         "additionalProperties": _unknown_keys,
         "unevaluatedProperties": _unknown_keys,
+        "type": _wrong_type,
         # Compose removes repeated entries before it checks a file.
         "uniqueItems": lambda *_: (),
     }
@@ -114,6 +115,18 @@ def _validator() -> Any:
     networks = {"type": "object", "patternProperties": {".": network}, "additionalProperties": False}
     schema["properties"] = schema["properties"] | {"networks": networks}
     return validators.extend(Draft202012Validator, keywords)(schema)  # type: ignore[no-untyped-call]
+
+
+def _wrong_type(validator: Any, wanted: Any, value: Any, schema: Model) -> Iterator[ValidationError]:
+    """Yield an error if the value has none of the wanted types, or is a text in place of true or false.
+
+    The schema allows text for most booleans, because they may come from variables. The error makes `check`
+    turn that text into a boolean, so that no later step can take "false" for true.
+    """
+    if listed(wanted)[0] == "boolean" and isinstance(value, str) and boolean(value) is not None:
+        yield ValidationError("expected true or false", validator_value="boolean")
+    else:
+        yield from Draft202012Validator.VALIDATORS["type"](validator, wanted, value, schema)
 
 
 def _unknown_keys(_validator: Any, allowed: Any, value: Any, schema: Model) -> Iterator[ValidationError]:

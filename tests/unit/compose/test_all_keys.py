@@ -38,6 +38,7 @@ BASE: dict[str, Any] = {
 }
 #: For keys whose text has a form, or whose usual sample is the default.
 SAMPLES: dict[str, Any] = {
+    "cgroup": "host",
     "constraints": "node.hostname == a",
     "container_name": "name",
     "extra_hosts": "a=192.0.2.1",
@@ -48,6 +49,7 @@ SAMPLES: dict[str, Any] = {
     "pull_policy": "daily",
     "required": False,
     "spread": "node.labels.zone",
+    "use_service_name_alias": False,
 }
 #: They ask for nothing, here or at all: the file's version and name, descriptions, and what always holds.
 WITHOUT_EFFECT = {
