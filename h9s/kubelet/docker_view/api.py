@@ -17,7 +17,16 @@ import re2
 from h9s._pb.docker_view_pb2 import DockerView
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import is_set_within
-from h9s.kubelet.docker_view.documents import Entries, Entry, changes, entries_of, no_entries
+from h9s.kubelet.docker_view.documents import (
+    Entries,
+    Entry,
+    changes,
+    entries_of,
+    information,
+    no_entries,
+    service_changes,
+)
+from h9s.kubelet.docker_view.reader import Reader
 
 API_VERSION = "1.47"
 _VERSION = {
@@ -34,7 +43,7 @@ _FILTERS = {
     "tasks": {"id", "name", "service", "node", "desired-state"},
     "nodes": {"id", "name", "role", "node.label"},
     "networks": {"id", "name", "scope", "driver"},
-    "events": {"type", "event", "container"},
+    "events": {"type", "event", "scope", "container", "service"},
 }
 _MAX_FILTER_VALUES = 50
 _MAX_EVENTS = 2000
@@ -68,8 +77,8 @@ class DockerApi:
     """The state of one socket. Until it has a view, it refuses calls, because empty lists would make a client
     such as Traefik drop all its routes."""
 
-    def __init__(self, clock: Clock) -> None:
-        self._clock = clock
+    def __init__(self, clock: Clock, reader: Reader | None = None) -> None:
+        self._clock, self._reader = clock, reader
         #: The entries of each part of the view, by its digest. `_entries` has all of them merged.
         self._parts: dict[str, Entries] = {}
         self._entries = no_entries()
@@ -93,10 +102,11 @@ class DockerApi:
             for name, entries in part.items():
                 self._entries[name] |= entries
         if self._refusal is None:
+            now = self._clock.wall()
             for action, container in changes(before["containers"], self._entries["containers"]):
-                self._event_count += 1
-                now = self._clock.wall()
-                self._events.append(_Event(self._event_count, now, _event(action, container, now)))
+                self._add_event(_container_event(action, container, now), now)
+            for action, service in service_changes(before, self._entries):
+                self._add_event(_service_event(action, service, now), now)
         self._refusal = None
         self._wake()
 
@@ -122,16 +132,21 @@ class DockerApi:
                 return "OK"
             case ["version"]:
                 return _VERSION
+            case ["info"]:
+                return information(self._entries) | {"ServerVersion": _VERSION["Version"]}
             case ["containers", "json"]:
                 self._listings = self._recent_listings() | {self._event_count: self._clock.monotonic()}
                 is_all = query.get("all", "").lower() not in ("", "0", "no", "false", "none")
                 return self._list("containers", ({} if is_all else {"status": ["running"]}) | _filters(query))
             case ["containers", name, "json"]:
                 return self._find("containers", name).inspection
-            case ["nodes", name]:
-                return self._find("nodes", name).document
+            case ["services" | "tasks" | "nodes" | "networks" as kind, name]:
+                return self._find(kind, name).document
             case ["services" | "tasks" | "nodes" | "networks" as kind]:
                 return self._list(kind, _filters(query))
+            case ["configs"]:
+                # Configs can hold passwords, so the view has none.
+                return []
             case ["events"]:
                 since = _seconds(query, "since", 0.0)
                 until = _seconds(query, "until", math.inf)
@@ -143,6 +158,10 @@ class DockerApi:
             "this socket is a view of an h9s cluster, which only lists containers, events, networks,"
             " services, tasks and nodes",
         )
+
+    def _add_event(self, event: Entry, now: float) -> None:
+        self._event_count += 1
+        self._events.append(_Event(self._event_count, now, event))
 
     def _recent_listings(self) -> dict[int, float]:
         now = self._clock.monotonic()
@@ -157,6 +176,9 @@ class DockerApi:
         if name in entries:
             return entries[name]
         found = [each for each in entries.values() if name in each.terms["name"]]
+        if not found and kind == "containers" and self._reader and self._reader.is_called(name):
+            place = [self._reader.pod_uid, self._reader.container]
+            found = [each for each in entries.values() if each.terms["place"] == place]
         found = found or [each for key, each in entries.items() if name and key.startswith(name)]
         if len(found) != 1:
             raise CallError(HTTPStatus.NOT_FOUND, f"No such {kind.removesuffix('s')}: {name}")
@@ -184,7 +206,7 @@ class DockerApi:
         self._changed = asyncio.Event()
 
 
-def _event(action: str, container: Entry, now: float) -> Entry:
+def _container_event(action: str, container: Entry, now: float) -> Entry:
     key = container.terms["id"][0]
     name = container.terms["name"][0]
     image = container.document["Image"]
@@ -199,8 +221,35 @@ def _event(action: str, container: Entry, now: float) -> Entry:
         "time": int(now),
         "timeNano": int(now * 10**9),
     }
-    terms = {"type": ["container"], "event": [action, action.partition(":")[0]], "container": [key, name]}
+    terms = {
+        "type": ["container"],
+        "event": [action, action.partition(":")[0]],
+        "scope": ["local"],
+        "container": [key, name],
+        "service": [],
+    }
     return Entry(document, container.labels, terms)
+
+
+def _service_event(action: str, service: Entry, now: float) -> Entry:
+    key = service.terms["id"][0]
+    name = service.terms["name"][0]
+    document = {
+        "Type": "service",
+        "Action": action,
+        "Actor": {"ID": key, "Attributes": {"name": name}},
+        "scope": "swarm",
+        "time": int(now),
+        "timeNano": int(now * 10**9),
+    }
+    terms = {
+        "type": ["service"],
+        "event": [action],
+        "scope": ["swarm"],
+        "container": [],
+        "service": [key, name],
+    }
+    return Entry(document, {}, terms)
 
 
 def _seconds(query: Mapping[str, str], name: str, default: float) -> float:

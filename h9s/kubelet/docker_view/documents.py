@@ -10,6 +10,7 @@ from typing import Any, TypeAlias
 
 from h9s._pb.docker_view_pb2 import DockerContainer, DockerNode, DockerService, DockerViewPart
 from h9s.api.stacks.stack_labels import SERVER_LABEL
+from h9s.api.stacks.stack_names import object_name
 
 Document: TypeAlias = dict[str, Any]
 
@@ -66,6 +67,52 @@ def changes(before: Mapping[str, Entry], after: Mapping[str, Entry]) -> Iterator
             yield f"health_status: {new.get('Health', {}).get('Status', 'healthy')}", after[key]
         if not new:
             yield "destroy", before[key]
+
+
+def service_changes(before: Entries, after: Entries) -> Iterator[tuple[str, Entry]]:
+    """Yield the actions of Docker's events about services, each with its service.
+
+    Unlike in Swarm, a service also counts as updated when its running tasks change. A task starts to run when
+    it becomes healthy, and a proxy such as caddy-docker-proxy would notice that only when it next polls.
+    """
+    old, new = before["services"], after["services"]
+    old_tasks, new_tasks = _running_tasks(before), _running_tasks(after)
+    for key in {**new, **old}:
+        if key not in old:
+            yield "create", new[key]
+        elif key not in new:
+            yield "remove", old[key]
+        elif old[key].document != new[key].document or old_tasks.get(key) != new_tasks.get(key):
+            yield "update", new[key]
+
+
+def _running_tasks(entries: Entries) -> dict[str, set[str]]:
+    """Return the ids of the tasks that run, by the id of their service."""
+    found: dict[str, set[str]] = {}
+    for key, task in entries["tasks"].items():
+        if task.document["Status"]["State"] == "running":
+            found.setdefault(task.document["ServiceID"], set()).add(key)
+    return found
+
+
+def information(entries: Entries) -> Document:
+    """Return the part of Docker's system information that describes the view: a swarm, seen by a manager."""
+    states = [each.document["State"] for each in entries["containers"].values()]
+    roles = [each.document["Spec"]["Role"] for each in entries["nodes"].values()]
+    return {
+        "Name": "h9s",
+        "OSType": "linux",
+        "Containers": len(states),
+        "ContainersRunning": states.count("running"),
+        "ContainersPaused": 0,
+        "ContainersStopped": len(states) - states.count("running"),
+        "Swarm": {
+            "LocalNodeState": "active",
+            "ControlAvailable": True,
+            "Nodes": len(roles),
+            "Managers": roles.count("manager"),
+        },
+    }
 
 
 def _run(container: Entry) -> tuple[object, ...]:
@@ -248,13 +295,14 @@ class _Service:
         status = {"running": "Up", "created": "Created"}.get(
             container.state, f"Exited ({container.exit_code})"
         )
+        health = "health: starting" if container.health == "starting" else container.health
         common = {"Id": key, "Image": container.image, "HostConfig": host_config, "Mounts": []}
         document = common | {
             "Names": [f"/{name}"],
             "Created": container.created_at,
             "Labels": self._labels,
             "State": container.state,
-            "Status": f"{status} ({container.health})" if container.health else status,
+            "Status": f"{status} ({health})" if health else status,
             "Ports": ports,
             "NetworkSettings": {"Networks": networks},
         }
@@ -275,6 +323,8 @@ class _Service:
             "status": [container.state],
             "health": [container.health or "none"],
             "network": [*self._networks, *self._networks.values()],
+            # This is no filter. It tells a socket which container is its own reader.
+            "place": [container.pod_uid, object_name(described.name)],
         }
         return Entry(document, self._labels, terms, inspection)
 

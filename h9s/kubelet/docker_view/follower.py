@@ -15,6 +15,7 @@ from h9s.errors import H9sError, RefusedError
 from h9s.files.checkpoint import Checkpoint
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.docker_view.api import DockerApi
+from h9s.kubelet.docker_view.reader import Reader
 
 logger = logging.getLogger(__name__)
 
@@ -29,13 +30,14 @@ class ViewFollower:
     """Keeps the view of one socket current. While no apiserver answers, `api` keeps the last view, even that
     of an earlier process."""
 
-    def __init__(self, context: NodeContext, pod: Pod, file: Path) -> None:
+    def __init__(self, context: NodeContext, pod: Pod, container: str, file: Path) -> None:
         self._context, self._pod = context, pod
         self._checkpoint = Checkpoint(
             file, DockerView.FromString, DockerView.SerializeToString, sync="content"
         )
         self._view = DockerView()
-        self.api = DockerApi(context.clock)
+        self._reader = Reader(context, pod, container)
+        self.api = DockerApi(context.clock, self._reader)
 
     async def restore(self) -> bool:
         """Show the view that is on disk, and return whether there is one."""
@@ -44,6 +46,17 @@ class ViewFollower:
         if self._view.parts:
             self.api.show(self._view)
         return bool(self._view.parts)
+
+    async def identify_reader(self) -> None:
+        """Let the reader find itself by the id of its sandbox. All other calls work without that, so they do
+        not wait for a runtime that hangs."""
+        try:
+            async with time_limit(_CONFIRM_SECONDS):
+                await self._reader.find_sandbox()
+        except (TimeoutError, H9sError) as error:
+            logger.warning(
+                "pod %s may not find itself in its docker.sock: %r", self._pod.metadata.name, error
+            )
 
     async def confirm(self) -> None:
         """Update the view once before the socket is served, because the pod may have lost its right to the

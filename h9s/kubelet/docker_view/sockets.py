@@ -49,7 +49,7 @@ class DockerSockets:
                 try:
                     folder = self._folder(pod, container)
                     if (folder / socket_file.NAME).exists():
-                        follower = self._follower(pod, folder)
+                        follower = self._follower(pod, container, folder)
                         await follower.restore()
                         self._serve(
                             pod, container, await asyncio.to_thread(socket_file.take_over, folder), follower
@@ -73,7 +73,7 @@ class DockerSockets:
         await self.release(pod.metadata.uid, container.name)
         try:
             folder = self._folder(pod, container)
-            follower = self._follower(pod, folder)
+            follower = self._follower(pod, container, folder)
             # Use the view that is saved on disk. If there is none, ask an apiserver.
             if not await follower.restore():
                 await follower.update()
@@ -92,10 +92,10 @@ class DockerSockets:
     def _folder(self, pod: Pod, container: Container) -> Path:
         return self._volumes.file(pod.metadata.uid, f"docker-socket-{container.name}")
 
-    def _follower(self, pod: Pod, folder: Path) -> ViewFollower:
+    def _follower(self, pod: Pod, container: Container, folder: Path) -> ViewFollower:
         from h9s.kubelet.docker_view.follower import ViewFollower
 
-        return ViewFollower(self._context, pod, folder.with_suffix(".view-v1"))
+        return ViewFollower(self._context, pod, container.name, folder.with_suffix(".view-v1"))
 
     def _serve(self, pod: Pod, container: Container, listener: socket.socket, follower: ViewFollower) -> None:
         from h9s.kubelet.docker_view.server import serve
@@ -103,6 +103,7 @@ class DockerSockets:
         async def run() -> None:
             while True:
                 try:
+                    await follower.identify_reader()
                     # The saved view may be outdated, so try to update it before serving it.
                     await follower.confirm()
                     async with asyncio.TaskGroup() as both:

@@ -21,8 +21,10 @@ from h9s.errors import RefusedError, UnavailableError
 from h9s.kubelet.docker_view import socket_file
 from h9s.kubelet.docker_view.api import CallError, DockerApi
 from h9s.kubelet.docker_view.follower import ViewFollower
+from h9s.kubelet.docker_view.reader import Reader
 from h9s.kubelet.docker_view.server import serve
 from h9s.kubelet.docker_view.sockets import DockerSockets
+from h9s.kubelet.runtime.interface import RuntimeUnavailableError
 from tests.waiting import TIMEOUT_SECONDS
 
 
@@ -45,9 +47,22 @@ def view(*containers, team="a"):
     return found
 
 
+SANDBOX_ID, CONTAINER_ID = "a" * 64, "b" * 64
+
+
 @pytest.fixture
-def api():
-    made = DockerApi(SystemClock())
+async def api():
+    """Its reader is the second container."""
+    pod = Pod()
+    pod.metadata.uid, pod.spec.hostname = "1", "caddy"
+    pod.status.container_statuses.add(name="web", container_id=f"docker://{CONTAINER_ID}")
+    observed = SimpleNamespace(sandboxes=[SimpleNamespace(id=SANDBOX_ID)])
+    context: Any = SimpleNamespace(
+        desired={"1": pod}, runtime=SimpleNamespace(observe=AsyncMock(return_value=observed))
+    )
+    reader = Reader(context, pod, "web")
+    await reader.find_sandbox()
+    made = DockerApi(SystemClock(), reader)
     made.show(view({}, {"health": "starting"}, {"state": "exited", "address": ""}))
     return made
 
@@ -89,6 +104,43 @@ async def test_a_container_has_the_ports_of_its_image_and_a_task_runs_once_it_is
     assert (await call("inspect_node", tasks[0]["NodeID"]))["Status"]["Addr"] == "192.0.2.1"
 
 
+@pytest.mark.parametrize("own_name", [SANDBOX_ID, CONTAINER_ID, "caddy"])
+async def test_the_reader_finds_its_own_networks_by_the_ids_that_it_can_know(call, own_name):
+    own = await call("inspect_container", own_name)
+    assert own["Name"] == "/shop-web-2"
+    (attached,) = own["NetworkSettings"]["Networks"].values()
+    network = await call("inspect_network", attached["NetworkID"])
+    assert (network["Id"], network["Name"]) == (attached["NetworkID"], "proxy")
+
+
+async def test_the_view_is_a_swarm_whose_services_and_tasks_can_be_inspected(call):
+    information = await call("info")
+    assert information["Swarm"]["LocalNodeState"] == "active"
+    assert (information["Containers"], information["ContainersRunning"]) == (3, 2)
+    assert await call("configs") == []
+    assert (await call("inspect_service", "shop_web"))["Spec"]["Mode"] == {"Replicated": {"Replicas": 2}}
+    first, *_ = await call("tasks", {"service": "shop_web"})
+    assert await call("inspect_task", first["ID"]) == first
+    assert [each["Status"] for each in await call("containers")] == ["Up", "Up (health: starting)"]
+
+
+async def test_a_service_has_an_event_when_its_labels_or_its_running_tasks_change(api, call):
+    api.show(view({"health": "starting"}))
+    filters = {"scope": ["swarm", "local"], "type": ["service", "config", "network"]}
+    events = await call("events", decode=True, filters=filters)
+    api.show(view({"health": "starting"}, {"health": "starting"}))
+    api.show(view({"health": "healthy"}))
+    api.show(view({"health": "healthy"}, team="b"))
+    api.show(DockerView())
+    api.show(view())
+    expected = ["update", "update", "remove", "create"]
+    found = [await asyncio.to_thread(next, events) for _ in expected]
+    assert [each["Action"] for each in found] == expected
+    assert {each["Actor"]["Attributes"]["name"] for each in found} == {"shop_web"}
+    api.forbid("no more")
+    assert await asyncio.to_thread(list, events) == []
+
+
 async def test_all_else_is_refused_in_dockers_form(call):
     for status, text, name, *arguments in (
         (403, "read-only", "create_container", "busybox"),
@@ -97,6 +149,8 @@ async def test_all_else_is_refused_in_dockers_form(call):
         (501, "only lists", "secrets"),
         (501, "only lists", "top", "shop-web-1"),
         (404, "No such container: other", "inspect_container", "other"),
+        (404, "No such container", "inspect_container", "c" * 64),
+        (404, "No such service: other", "inspect_service", "other"),
         (400, "invalid filter 'colour'", "tasks", {"colour": "red"}),
         (400, "invalid filter 'name'", "networks", ["("]),
     ):
@@ -126,7 +180,7 @@ async def test_the_last_view_outlasts_the_apiservers_and_a_restart_but_not_a_ref
         client=SimpleNamespace(docker_view=answers),
         settings=SimpleNamespace(node_name="n1"),
     )
-    first, second, third = (ViewFollower(context, Pod(), tmp_path / "view") for _ in range(3))
+    first, second, third = (ViewFollower(context, Pod(), "web", tmp_path / "view") for _ in range(3))
     with pytest.raises(CallError, match="no apiserver"):
         first.api.answer("GET", "/containers/json")
     await first.update()
@@ -172,6 +226,7 @@ async def test_a_restarted_howbelet_asks_before_it_serves_the_view_on_disk(
         settings=SimpleNamespace(node_name="n1"),
         desired=SimpleNamespace(uids=lambda: [""], get=lambda _: pod),
         recorder=Mock(),
+        runtime=SimpleNamespace(observe=AsyncMock(side_effect=RuntimeUnavailableError("no engine"))),
     )
     volumes: Any = SimpleNamespace(file=lambda *_: folder)
     sockets = DockerSockets(context, volumes)
