@@ -22,7 +22,8 @@ from h9s.compose.project import Model, Project
 
 #: The endings of files that programs fill themselves.
 DATA_ENDINGS = (".json", ".db", ".sqlite", ".sqlite3", ".log", ".txt")
-_FILE_ENDINGS = (
+#: The endings that leave no doubt that a path is a file.
+FILE_ENDINGS = (
     *DATA_ENDINGS,
     *(".conf", ".cfg", ".cnf", ".ini", ".env", ".yml", ".yaml", ".toml", ".xml", ".properties"),
     *(".pem", ".crt", ".key", ".php", ".py", ".sql", ".html", ".css"),
@@ -116,7 +117,7 @@ class Folders:
             path
             for path, entry, _ in binds
             if not disk.exists(path, follow_link=False)
-            and shared_ending(str(path), entry["target"]) in _FILE_ENDINGS
+            and shared_ending(str(path), entry["target"]) in FILE_ENDINGS
         } - {parent for path, _, _ in binds for parent in path.parents}
         # Then add new claims, outer folders first, so that a path inside one needs no claim of its own.
         for path, entry, service in sorted(binds, key=lambda bind: len(bind[0].parts)):

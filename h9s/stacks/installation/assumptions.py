@@ -9,9 +9,7 @@ A *doubt* is something that may not work on several machines, although the files
 
 - an address in the range of Docker's networks;
 - a published port of a protocol that discovers devices by broadcast;
-- a device, in a service that does not choose its machine;
-- a Traefik whose configuration is not in the project;
-- a host folder, which makes the stack depend on one machine.
+- a Traefik whose configuration is not in the project.
 """
 
 from __future__ import annotations
@@ -21,23 +19,19 @@ import re
 import shlex
 from collections.abc import Iterator, Sequence
 
-from h9s.api.kinds import ApiObject
 from h9s.api.stacks.stack_names import object_name
-from h9s.api.volumes import host_folders
-from h9s.api.volumes.untied_host_folders import has_one_pod
 from h9s.compose import Folder, Project, builds
 from h9s.compose.conversion.traefik.labels import labels_of
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy
 from h9s.compose.files import shown
 from h9s.compose.project import Model
 from h9s.stacks.deploying.existing import externals_of
-from h9s.stacks.members import Stack, Workload
+from h9s.stacks.members import Stack
 
 #: An address or a range within 172.16.0.0/12.
 _DOCKER_ADDRESS = re.compile(r"(?<![\w.])172\.(?:1[6-9]|2[0-9]|3[01])(?:\.[0-9]{1,3}){2}(?:/[0-9]{1,2})?")
 #: The UDP ports of DHCP, NetBIOS, SSDP, WS-Discovery, mDNS, Jellyfin, UniFi, Syncthing and Plex.
 _DISCOVERY_PORTS = {67, 137, 1900, 3702, 5353, 7359, 10001, 21027, 32410}
-_ON_EVERY_MACHINE = ("/dev/fuse", "/dev/kmsg", "/dev/net/tun")
 
 
 def prerequisites(project: Project, stack: Stack, folders: Sequence[Folder]) -> Iterator[str]:
@@ -64,17 +58,12 @@ def _commands_for_externals(project: Project, stack: Stack) -> Iterator[str]:
             yield f"howbectl create {kind} {target} --from-file={shlex.quote(docker_name)}=FILE"
 
 
-def doubts(project: Project, objects: Sequence[ApiObject]) -> Iterator[str]:
-    """Yield notes about what may not work on several machines. `objects` are what the project converts to."""
+def doubts(project: Project) -> Iterator[str]:
+    """Yield notes about what may not work on several machines."""
     proxy = find_proxy(project, has_routers=False, is_assumed=True)
     for name, service in project.services.items():
         for doubt in _doubts_about_service(name, service, proxy):
             yield project.places.describe(("services", name), doubt)
-    if paths := _host_paths(objects):
-        yield (
-            f"it stops with the machine that has {', '.join(paths)}, unless all machines mount that."
-            " `howbectl volume move` adopts a folder that no other stack uses"
-        )
 
 
 def _doubts_about_service(name: str, service: Model, proxy: Proxy) -> Iterator[str]:
@@ -88,9 +77,6 @@ def _doubts_about_service(name: str, service: Model, proxy: Proxy) -> Iterator[s
         )
     if _publishes_discovery_port(service) and service.get("network_mode") != "host":
         yield "published ports get no broadcasts: for discovery in your network, use network_mode: host"
-    devices = _special_devices(service)
-    if devices and "placement" not in service.get("deploy", {}):
-        yield f"it fails on a machine without {', '.join(devices)}: choose one in deploy.placement"
     if is_proxy and not proxy.providers:
         yield "Traefik's configuration is not in the project, so it was not checked"
 
@@ -115,18 +101,3 @@ def _docker_addresses(settings: Sequence[object]) -> list[str]:
 def _publishes_discovery_port(service: Model) -> bool:
     udp_ports = {port["target"] for port in service.get("ports", ()) if port.get("protocol") == "udp"}
     return bool(udp_ports & _DISCOVERY_PORTS)
-
-
-def _special_devices(service: Model) -> list[str]:
-    """Return the devices of a service that a machine may lack."""
-    devices = [device["source"] for device in service.get("devices", ())]
-    return [device for device in devices if device not in _ON_EVERY_MACHINE]
-
-
-def _host_paths(objects: Sequence[ApiObject]) -> list[str]:
-    """Return the host paths of the services with one pod."""
-    paths: set[str] = set()
-    for each in objects:
-        if isinstance(each, Workload) and has_one_pod(each):
-            paths.update(host_folders.data_paths(each.spec.template.spec))
-    return sorted(paths)

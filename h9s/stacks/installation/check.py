@@ -7,6 +7,7 @@
 3. In that order, each stack is converted. It is refused if that fails, or if an earlier stack has its
    namespace or one of its published ports.
 4. The stacks that are not refused are searched for what they share (`sharing.py`).
+5. They get a second verdict, on whether they would survive their machine (`survival.py`).
 
 A stack that is not refused either *loses* a function, or *runs*.
 """
@@ -26,8 +27,13 @@ from h9s.compose.files import shown
 from h9s.errors import H9sError, InvalidError, UsageError
 from h9s.stacks.deploying.converting import convert_stack
 from h9s.stacks.installation.assumptions import doubts, prerequisites
+from h9s.stacks.installation.configuration import read_configuration
+from h9s.stacks.installation.dependencies import Call, Member, find_dependencies
+from h9s.stacks.installation.docker_names import given_names, prefixed_name, program_of
+from h9s.stacks.installation.findings import Candidate, Circumstances
 from h9s.stacks.installation.search import Found
-from h9s.stacks.installation.sharing import Converted, given_names, prefixed_name, sharing_losses
+from h9s.stacks.installation.sharing import Converted, sharing_losses
+from h9s.stacks.installation.survival import Survival, judge_survival
 from h9s.stacks.members import Stack, plain_name, service_of
 from h9s.stacks.ports import claims
 
@@ -45,6 +51,12 @@ class Checked:
     losses: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     prerequisites: list[str] = field(default_factory=list)
+    #: The paths for `--copy-files`.
+    copied_files: Sequence[str] = ()
+    #: The other stacks that it connects to.
+    calls: Sequence[Call] = ()
+    #: Whether it would survive its machine. This is None if it is refused.
+    survival: Survival | None = None
 
     @property
     def verdict(self) -> str:
@@ -56,14 +68,28 @@ class Checked:
         return RUNS
 
     @property
+    def has_named_volumes(self) -> bool:
+        """Whether a deploy would create an empty volume in the place of one that Docker has."""
+        if self.found.project is None or self.refusals:
+            return False
+        volumes = (each or {} for each in self.found.project.model["volumes"].values())
+        return any(not each.get("external") and not each.get("driver_opts") for each in volumes)
+
+    @property
     def command(self) -> str:
         """The command line of the deploy for which the verdict holds."""
+        copying = ["--copy-files", ",".join(self.copied_files)] if self.copied_files else []
+        return shlex.join([*self.deploy_words, *copying, self.found.name])
+
+    @property
+    def deploy_words(self) -> list[str]:
+        """The words of `command`, without `--copy-files` and the name of the stack."""
         words = ["howbectl", "stack", "deploy", *self.found.arguments]
         if self.options.docker_socket:
             words += ["--docker-socket", self.options.docker_socket]
         if self.options.shared_networks:
             words += ["--share-networks", self.options.shared_networks]
-        return shlex.join([*words, self.found.name])
+        return words
 
 
 @dataclass(frozen=True)
@@ -98,12 +124,14 @@ class _SocketUse:
         return 3
 
 
-def check_installation(found: Sequence[Found]) -> list[Checked]:
+def check_installation(found: Sequence[Found], circumstances: Circumstances | None = None) -> list[Checked]:
     """Return what would become of each stack, in the order in which to deploy them."""
     stacks = [Checked(each, refusals=each.problem.splitlines()) for each in found]
+    circumstances = circumstances or Circumstances()
     joined_networks = _joined_networks(found)
     socket_uses = {}
     for stack in stacks:
+        stack.copied_files = circumstances.copied_files.get(stack.found.name, ())
         socket_uses[stack] = _choose_options(stack, joined_networks)
 
     in_order = sorted(stacks, key=lambda stack: socket_uses[stack].rank)
@@ -119,7 +147,20 @@ def check_installation(found: Sequence[Found]) -> list[Checked]:
                 cluster.assume_proxy()
 
     _add_sharing_losses(stacks)
+    _add_survival(stacks, circumstances)
     return in_order
+
+
+def member_of(name: str, project: Project) -> Member:
+    """Return a stack as `find_dependencies` takes it. This reads the configuration files that it mounts."""
+    try:
+        traefik = find_proxy(project, has_routers=False, is_assumed=True)
+    except InvalidError:
+        # The check refuses such a stack, and says why. Others still need its Traefik.
+        traefik = Proxy(
+            [each for each, service in project.services.items() if program_of(service) == "traefik"]
+        )
+    return Member(name, project, read_configuration(project), traefik)
 
 
 def _refuse(stack: Checked, error: H9sError) -> None:
@@ -188,7 +229,7 @@ class _Cluster:
         checked.conversion = conversion
         checked.losses = list(conversion.losses)
         checked.notes = conversion.notes
-        checked.notes += doubts(project, conversion.objects)
+        checked.notes += doubts(project)
         checked.prerequisites += prerequisites(project, stack, conversion.folders)
 
         self._take_ports(stack, conversion)
@@ -232,3 +273,25 @@ def _add_sharing_losses(stacks: Sequence[Checked]) -> None:
             converted.append(Converted(name, stack.found.project, stack.conversion.objects))
     for loss in sharing_losses(converted):
         accepted[loss.stack].losses.append(loss.text)
+
+
+def _add_survival(stacks: Sequence[Checked], circumstances: Circumstances) -> None:
+    # Of two stacks with one name, the second is refused, and so is left out here.
+    by_name: dict[str, Checked] = {}
+    members = {}
+    for stack in stacks:
+        if stack.found.project is not None and stack.found.name not in by_name:
+            by_name[stack.found.name] = stack
+            members[stack.found.name] = member_of(stack.found.name, stack.found.project)
+    dependencies = find_dependencies(list(members.values()))
+
+    candidates = []
+    for name, stack in by_name.items():
+        stack.calls = dependencies.calls[name]
+        if stack.conversion is not None and not stack.refusals:
+            deployed = Stack(name, plain_name(name))
+            candidates.append(
+                Candidate(deployed, members[name], stack.conversion.objects, stack.deploy_words)
+            )
+    for name, survival in judge_survival(candidates, dependencies.needs, circumstances).items():
+        by_name[name].survival = survival

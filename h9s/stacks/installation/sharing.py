@@ -9,7 +9,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,12 +19,8 @@ from h9s.api.stacks import stack_labels
 from h9s.api.stacks.stack_names import SHARED_NETWORK
 from h9s.compose import Project
 from h9s.compose.files import shown
-from h9s.compose.project import Model
+from h9s.stacks.installation.docker_names import addresses_in_settings, given_names, prefixed_name
 from h9s.stacks.members import Workload, service_of
-
-#: A host name in a URL, after a user's name, or as the value of a setting such as `DB_HOST`.
-_HOST_AFTER_PREFIX = re.compile(r"(?://|@|(?:host|hostname|server|addr|address)=)([\w.-]+)")
-_HOST_BEFORE_PORT = re.compile(r"[ =,]([\w.-]+):[0-9]")
 
 
 @dataclass(frozen=True)
@@ -52,20 +47,6 @@ def sharing_losses(stacks: Sequence[Converted]) -> Iterator[Loss]:
     yield from _copied_folders(stacks)
 
 
-def given_names(project: Project, section: str) -> dict[str, str]:
-    """Return Docker's name for each network or volume that does not get the stack's name in front, by key."""
-    names = {}
-    for key, entry in project.model[section].items():
-        if entry and (entry.get("external") or "name" in entry):
-            names[key] = entry.get("name", key)
-    return names
-
-
-def prefixed_name(stack: str, key: str) -> str:
-    """Return Docker's name for any other network or volume of a stack."""
-    return f"{stack.lower()}_{key}"
-
-
 # -- names
 
 
@@ -90,7 +71,9 @@ def _ambiguous_names(stacks: Sequence[Converted]) -> Iterator[Loss]:
     for stack in stacks:
         own_hosts = {host for named in services[stack.name] for host in named.host_names}
         for caller in services[stack.name]:
-            used_hosts = _used_hosts(stack.project.services.get(caller.service, {}))
+            service = stack.project.services.get(caller.service, {})
+            addresses = addresses_in_settings(service, service.get("labels", {}).items())
+            used_hosts = {address.host for address in addresses}
             # A name of the caller's own stack always means that one.
             for host in sorted(used_hosts - own_hosts):
                 targets = services_by_host.get(host, [])
@@ -114,16 +97,6 @@ def _named_services(stack: Converted) -> list[_NamedService]:
             host_names = {each.metadata.name, *stack_labels.aliases(each)}
             found.append(_NamedService(stack.name, service_of(each), host_names, networks))
     return found
-
-
-def _used_hosts(service: Model) -> set[str]:
-    """Return what looks like a host name in a service's variables, labels and command."""
-    words = []
-    for section in ("file_variables", "environment", "labels"):
-        words += [f"{key}={value}" for key, value in service.get(section, {}).items()]
-    words += service.get("command") or ()
-    text = " ".join(words).lower()
-    return {*_HOST_AFTER_PREFIX.findall(text), *_HOST_BEFORE_PORT.findall(text)}
 
 
 # -- volumes

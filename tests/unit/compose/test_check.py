@@ -145,9 +145,6 @@ def test_what_only_docker_has_is_listed_before_the_deploy():
         ("environment: [TRUSTED=172.16.0.0/12]", "if 172.16.0.0/12 means Docker's networks"),
         ("environment: ['TRUSTED=10.0.0.0/8,172.16.0.0/12']", ""),
         ("ports: ['7359:7359/udp']", "no broadcasts"),
-        ("devices: [/dev/ttyUSB0]", "a machine without /dev/ttyUSB0"),
-        ("devices: [/dev/net/tun]", ""),
-        ("volumes: ['/srv/a:/a:ro']", "stops with the machine that has /srv/a"),
     ],
 )
 def test_what_may_need_the_old_machine_gets_a_note(line, note):

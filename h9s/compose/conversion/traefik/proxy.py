@@ -279,7 +279,7 @@ def _file_options(service: Model, model: Model, chosen: str) -> Iterator[tuple[s
             )
         documents = [tomllib.loads(text)] if name.endswith(".toml") else yaml_text.documents(text)
         for document in documents:
-            yield from _flattened("", document)
+            yield from flattened("", document)
 
 
 def _configuration_files(service: Model, model: Model, names: Sequence[str]) -> Iterator[tuple[str, str]]:
@@ -297,11 +297,11 @@ def _configuration_files(service: Model, model: Model, names: Sequence[str]) -> 
             yield name, files.read_text(config["file"]) if "file" in config else config.get("content", "")
 
 
-def _flattened(key: str, value: Any) -> Iterator[tuple[str, str]]:
+def flattened(key: str, value: Any) -> Iterator[tuple[str, str]]:
     """Yield the values of a configuration file by their dotted names. A key without a value means "true"."""
     if isinstance(value, dict) and value:
         for name, item in value.items():
-            yield from _flattened(f"{key}.{name}".removeprefix("."), item)
+            yield from flattened(f"{key}.{name}".removeprefix("."), item)
     else:
         text = ",".join(map(str, value)) if isinstance(value, list) else str(value)
         yield key, "true" if value in (None, {}) else text

@@ -1,0 +1,280 @@
+"""Finds the data that ties stacks to a machine, and the commands that free them.
+
+A deploy ties a service with one pod to the machine that has its host paths (`stacks/host_folders`). What can
+be done about such a path depends on what it is, and on who else mounts it:
+
+1. A single file that is only read can travel with the stack. Any other file, and a socket, stays.
+2. A folder can be moved into a replicated volume if only services of its stack mount it, each with one pod.
+3. It can also be moved if the other stacks only look on, as a backup or an editor does, and mount a folder
+   above it. They no longer see its files then.
+4. Stacks that work on the same files stay with them, because two stacks cannot share a volume.
+
+Volumes are replicated if the cluster's default storage is, and a network share is on no machine of the
+cluster. The only I/O here is to look whether a path is a file, if this machine has it.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path, PurePosixPath
+
+from h9s._pb.apps_pb2 import DaemonSet
+from h9s.api.volumes import host_folders
+from h9s.api.volumes.untied_host_folders import has_one_pod
+from h9s.compose import files
+from h9s.compose.conversion.host_folder_claims import FILE_ENDINGS
+from h9s.compose.project import KeyPath
+from h9s.stacks.host_folders.services import local_claim_names
+from h9s.stacks.host_folders.workloads import paths_of
+from h9s.stacks.installation.findings import (
+    COPY_FILES,
+    MOVE_FOLDER,
+    MOVE_VOLUME,
+    Candidate,
+    Circumstances,
+    Remedy,
+)
+from h9s.stacks.members import Workload
+
+_BACKUPS = re.compile(r"backup|restic|borg|duplica(ti|cy)|kopia|backrest|rclone|rsnapshot|zerobyte")
+_OTHER_ONLOOKERS = re.compile(
+    r"code-?server|vscode|editor|file-?browser|filestash|cloudcmd|dockge|portainer|komodo|arcane|dockhand"
+    r"|monitor|glances|netdata|exporter|cadvisor|telegraf|beszel|dashdot|homepage|diskover|clamav"
+)
+_FILE_NAMES = re.compile(
+    r"Caddyfile|Corefile|\.env|\.?htpasswd|id_(rsa|ed25519)|.*\.(sh|js|pub|cer|ico|png|svg)"
+)
+#: The folders below which a machine mounts its disks and shares.
+_MOUNT_ROOTS = ("/mnt", "/media", "/run/media")
+_USE_A_SHARE = "put it on an NFS or SMB share that all machines mount"
+_MAX_NAMED = 5
+
+
+@dataclass(frozen=True)
+class _Mount:
+    """A host path with data that a workload mounts."""
+
+    candidate: Candidate
+    workload: Workload
+    path: str
+    is_written: bool
+
+    @property
+    def stack(self) -> str:
+        return self.candidate.stack.name
+
+    @property
+    def key(self) -> KeyPath:
+        return self.candidate.key_of_mount(self.workload, self.path)
+
+    @property
+    def is_backup(self) -> bool:
+        return bool(_BACKUPS.search(self._names))
+
+    @property
+    def looks_on(self) -> bool:
+        """Whether it is a program that mounts the files of others without being a part of their work."""
+        return self.is_backup or bool(_OTHER_ONLOOKERS.search(self._names))
+
+    @property
+    def _names(self) -> str:
+        services = self.candidate.services_of(self.workload)
+        return " ".join([self.stack, *(f"{name} {each.get('image')}" for name, each in services)]).lower()
+
+
+class _Mounts:
+    """Tells who mounts a path, without comparing each mount with every other."""
+
+    def __init__(self, mounts: Iterable[_Mount]) -> None:
+        self._at: dict[str, list[_Mount]] = {}
+        self._below: dict[str, list[_Mount]] = {}
+        for mount in mounts:
+            self._at.setdefault(mount.path, []).append(mount)
+            for parent in _parents(mount.path):
+                self._below.setdefault(parent, []).append(mount)
+
+    def inside(self, path: str) -> list[_Mount]:
+        """Return the mounts of the path and of its parts."""
+        return self._at.get(path, []) + self._below.get(path, [])
+
+    def above(self, path: str) -> list[_Mount]:
+        """Return the mounts of the folders that contain the path."""
+        return [mount for parent in _parents(path) for mount in self._at.get(parent, ())]
+
+    def has_parts(self, path: str) -> bool:
+        """Return whether anything below the path is mounted."""
+        return path in self._below
+
+
+def find_data_ties(candidates: Sequence[Candidate], circumstances: Circumstances) -> None:
+    """Add the ties, remedies and caveats of the stacks' data to their findings."""
+    mounts_by_stack = {candidate: _mounts_of(candidate, circumstances) for candidate in candidates}
+    all_mounts = _Mounts(mount for mounts in mounts_by_stack.values() for mount in mounts)
+    for candidate, mounts in mounts_by_stack.items():
+        for mount in mounts:
+            if not has_one_pod(mount.workload):
+                _judge_many_pods(mount)
+        to_copy = []
+        for mount in _outermost([each for each in mounts if has_one_pod(each.workload)]):
+            if _is_socket(mount.path):
+                cause = f"it talks to a program of its machine through {mount.path}"
+                candidate.tie(mount.key, cause, "connect over the network instead")
+            elif not _is_file(mount.path) or all_mounts.has_parts(mount.path):
+                _judge_folder(mount, all_mounts)
+            elif _can_travel(mount, all_mounts):
+                to_copy.append(mount.path)
+        if to_copy:
+            _offer_copy(candidate, to_copy, circumstances.copied_files.get(candidate.stack.name, ()))
+        if not circumstances.has_replicated_storage:
+            _offer_volume_moves(candidate)
+
+
+def _mounts_of(candidate: Candidate, circumstances: Circumstances) -> list[_Mount]:
+    copied = circumstances.copied_files.get(candidate.stack.name, ())
+    mounts = []
+    for workload in candidate.workloads:
+        for path, is_written in paths_of(workload).items():
+            is_shared = host_folders.is_shared(path, workload.metadata.annotations) or any(
+                host_folders.is_inside(path, each) for each in circumstances.shared_paths
+            )
+            if not is_shared and path not in copied:
+                mounts.append(_Mount(candidate, workload, path, is_written))
+    return mounts
+
+
+def _outermost(mounts: Sequence[_Mount]) -> list[_Mount]:
+    """Return one mount for each folder. As in a deploy, paths that lie inside each other are one folder."""
+    by_path = {mount.path: mount for mount in reversed(mounts)}
+    return [by_path[path] for path in sorted(by_path) if by_path.keys().isdisjoint(_parents(path))]
+
+
+def _judge_many_pods(mount: _Mount) -> None:
+    is_global = isinstance(mount.workload, DaemonSet)
+    if is_global and mount.is_written:
+        cause = f"each machine has its own data in {mount.path}, which is lost with it"
+        mount.candidate.tie(mount.key, cause, f"run one replica instead, or {_USE_A_SHARE}")
+    elif is_global:
+        mount.candidate.caveat(mount.key, f"each machine needs its own {mount.path}")
+    else:
+        cause = f"its replicas find the files of {mount.path} only on the machine that has them"
+        mount.candidate.tie(mount.key, cause, f"use a named volume, or {_USE_A_SHARE}")
+
+
+def _can_travel(mount: _Mount, all_mounts: _Mounts) -> bool:
+    """Return whether a single file can be copied. If not, record why."""
+    writers = [each for each in all_mounts.inside(mount.path) if each.is_written]
+    if any(each.candidate is mount.candidate for each in writers):
+        mount.candidate.tie(
+            mount.key,
+            f"it may write to the file {mount.path}, and a single file cannot be moved",
+            "add :ro if it only reads it, or else mount its folder, or a file in the project",
+        )
+        return False
+    writers += [each for each in all_mounts.above(mount.path) if each.is_written and not each.looks_on]
+    if writers:
+        cause = f"it reads {mount.path}, which {_stacks(writers)} may change"
+        mount.candidate.tie(mount.key, cause, f"make them one stack, or {_USE_A_SHARE}")
+    return not writers
+
+
+def _judge_folder(mount: _Mount, all_mounts: _Mounts) -> None:
+    candidate, folder = mount.candidate, mount.path
+    inside, above = all_mounts.inside(folder), all_mounts.above(folder)
+    sharing = [each for each in inside if each.candidate is not candidate]
+    hidden = [each for each in above if each.candidate is not candidate]
+    if sharing and mount.looks_on:
+        advice = (
+            "h9s' backups can take its place" if mount.is_backup else "it can only see one machine's files"
+        )
+        candidate.tie(mount.key, f"it mounts {folder}, which has the files of {_stacks(sharing)}", advice)
+    elif sharing:
+        cause = f"it shares {folder} with {_stacks(sharing)}, and a volume belongs to one stack"
+        candidate.tie(mount.key, cause, f"make them one stack, or {_USE_A_SHARE}")
+    elif any(not has_one_pod(each.workload) for each in (*inside, *above) if each.candidate is candidate):
+        cause = f"{folder} cannot be moved while a service with several pods mounts it too"
+        candidate.tie(mount.key, cause, f"use a named volume, or {_USE_A_SHARE}")
+    elif folder in _MOUNT_ROOTS:
+        cause = f"it mounts {folder}, which has the disks of its machine"
+        candidate.tie(mount.key, cause, "mount only the folders that it needs")
+    elif working := [each for each in hidden if not each.looks_on]:
+        candidate.tie(
+            mount.key,
+            f"{folder} is a part of {working[0].path}, which {_stacks(working)} may work on",
+            f"{_USE_A_SHARE}. If no other stack needs these files, run `{_move(mount, hidden).command}`",
+        )
+    else:
+        candidate.findings.remedies.append(_move(mount, hidden))
+
+
+def _move(mount: _Mount, hidden: Sequence[_Mount]) -> Remedy:
+    """Return the move of a folder. `hidden` are the mounts of other stacks above it."""
+    stack = mount.candidate.stack
+    words = ["howbectl", "volume", "move", "-n", stack.namespace, mount.path, "--class", "replicated"]
+    hide_from = tuple(sorted({each.stack for each in hidden}))
+    consequence = ""
+    if hidden:
+        words += ["--hide-from", ",".join(hide_from)]
+        consequence = f"{_stacks(hidden)} will see only the old files of {mount.path}, and no later change"
+        if backups := [each for each in hidden if each.is_backup]:
+            consequence += (
+                f". The backup job of {_stacks(backups)} goes stale, so h9s' backups must take over"
+            )
+        consequence += ". Set up a backup target first, or add --without-backups"
+    return Remedy(
+        MOVE_FOLDER, stack.name, stack.namespace, (mount.path,), shlex.join(words), hide_from, consequence
+    )
+
+
+def _offer_copy(candidate: Candidate, paths: Sequence[str], chosen: Sequence[str]) -> None:
+    stack = candidate.stack
+    words = [*candidate.deploy_words, "--copy-files", ",".join([*chosen, *paths]), stack.name]
+    consequence = f"a change to {', '.join(paths)} reaches the stack only with its next deploy"
+    remedy = Remedy(COPY_FILES, stack.name, stack.namespace, tuple(paths), shlex.join(words), (), consequence)
+    candidate.findings.remedies.insert(0, remedy)
+
+
+def _offer_volume_moves(candidate: Candidate) -> None:
+    stack = candidate.stack
+    claims = set(local_claim_names(candidate.objects, ()))
+    created = {each.metadata.name for each in candidate.objects}
+    for workload in candidate.workloads:
+        for volume in workload.spec.template.spec.volumes:
+            # The claim of an external volume is not among the objects.
+            if (name := volume.persistent_volume_claim.claim_name) and name not in created:
+                claims.add(name)
+    for claim in sorted(claims):
+        command = f"howbectl volume move -n {stack.namespace} {claim} --class replicated"
+        candidate.findings.remedies.append(
+            Remedy(MOVE_VOLUME, stack.name, stack.namespace, (claim,), command)
+        )
+
+
+def _is_file(path: str) -> bool:
+    """Return whether a host path is a single file. If this machine lacks it, its name decides."""
+    if files.disk().exists(path):
+        return files.disk().is_file(path)
+    name = PurePosixPath(path)
+    return name.suffix in FILE_ENDINGS or bool(_FILE_NAMES.fullmatch(name.name))
+
+
+def _is_socket(path: str) -> bool:
+    if files.disk().exists(path):
+        return files.is_special(Path(path))
+    return path.endswith((".sock", ".socket"))
+
+
+def _parents(path: str) -> list[str]:
+    parts = path.split("/")
+    return ["/".join(parts[:end]) for end in range(2, len(parts))]
+
+
+def _stacks(mounts: Iterable[_Mount]) -> str:
+    """Return the words for the stacks of these mounts, such as `the stacks a, b`."""
+    names = sorted({mount.stack for mount in mounts})
+    if len(names) == 1:
+        return f"stack {names[0]}"
+    more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
+    return f"the stacks {', '.join(names[:_MAX_NAMED])}{more}"
