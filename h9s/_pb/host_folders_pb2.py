@@ -23,9 +23,10 @@ _sym_db = _symbol_database.Default()
 
 
 from h9s._pb import core_pb2 as h9s_dot_v1_dot_core__pb2
+from h9s._pb import meta_pb2 as h9s_dot_v1_dot_meta__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19h9s/v1/host_folders.proto\x12\x06h9s.v1\x1a\x11h9s/v1/core.proto\"B\n\x12\x46indFoldersRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x19\n\x04pods\x18\x02 \x03(\x0b\x32\x0b.h9s.v1.Pod\"f\n\x13\x46indFoldersResponse\x12\"\n\x05nodes\x18\x01 \x03(\x0b\x32\x13.h9s.v1.NodeFolders\x12\x14\n\x0cshared_paths\x18\x02 \x03(\t\x12\x15\n\radopted_paths\x18\x03 \x03(\t\"\xe1\x01\n\x0bNodeFolders\x12\x11\n\tnode_name\x18\x01 \x01(\t\x12\x31\n\x07\x66olders\x18\x02 \x03(\x0b\x32 .h9s.v1.NodeFolders.FoldersEntry\x12\x18\n\x10\x61llowed_services\x18\x03 \x03(\t\x12\x1a\n\x12reachable_services\x18\x04 \x03(\t\x12\x12\n\ntakes_pods\x18\x05 \x01(\x08\x1a\x42\n\x0c\x46oldersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12!\n\x05value\x18\x02 \x01(\x0b\x32\x12.h9s.v1.HostFolder:\x02\x38\x01\"L\n\nHostFolder\x12\r\n\x05state\x18\x01 \x01(\t\x12\x0f\n\x07problem\x18\x02 \x01(\t\x12\x10\n\x08identity\x18\x03 \x01(\t\x12\x0c\n\x04tied\x18\x04 \x01(\x08\"%\n\x14LookAtFoldersRequest\x12\r\n\x05paths\x18\x01 \x03(\t2U\n\x0bHostFolders\x12\x46\n\x0b\x46indFolders\x12\x1a.h9s.v1.FindFoldersRequest\x1a\x1b.h9s.v1.FindFoldersResponse2R\n\x0cLocalFolders\x12\x42\n\rLookAtFolders\x12\x1c.h9s.v1.LookAtFoldersRequest\x1a\x13.h9s.v1.NodeFoldersb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19h9s/v1/host_folders.proto\x12\x06h9s.v1\x1a\x11h9s/v1/core.proto\x1a\x11h9s/v1/meta.proto\"B\n\x12\x46indFoldersRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x19\n\x04pods\x18\x02 \x03(\x0b\x32\x0b.h9s.v1.Pod\"f\n\x13\x46indFoldersResponse\x12\"\n\x05nodes\x18\x01 \x03(\x0b\x32\x13.h9s.v1.NodeFolders\x12\x14\n\x0cshared_paths\x18\x02 \x03(\t\x12\x15\n\radopted_paths\x18\x03 \x03(\t\"\xe1\x01\n\x0bNodeFolders\x12\x11\n\tnode_name\x18\x01 \x01(\t\x12\x31\n\x07\x66olders\x18\x02 \x03(\x0b\x32 .h9s.v1.NodeFolders.FoldersEntry\x12\x18\n\x10\x61llowed_services\x18\x03 \x03(\t\x12\x1a\n\x12reachable_services\x18\x04 \x03(\t\x12\x12\n\ntakes_pods\x18\x05 \x01(\x08\x1a\x42\n\x0c\x46oldersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12!\n\x05value\x18\x02 \x01(\x0b\x32\x12.h9s.v1.HostFolder:\x02\x38\x01\"L\n\nHostFolder\x12\r\n\x05state\x18\x01 \x01(\t\x12\x0f\n\x07problem\x18\x02 \x01(\t\x12\x10\n\x08identity\x18\x03 \x01(\t\x12\x0c\n\x04tied\x18\x04 \x01(\x08\"\x95\x01\n\x13\x46indInDockerRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08projects\x18\x02 \x03(\t\x12\x11\n\tdirectory\x18\x03 \x01(\t\x12%\n\x07volumes\x18\x04 \x03(\x0b\x32\x14.h9s.v1.WantedVolume\x12\x10\n\x08services\x18\x05 \x03(\t\x12\r\n\x05paths\x18\x06 \x03(\t\">\n\x0cWantedVolume\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x13\n\x0breplaced_by\x18\x03 \x01(\t\"9\n\x14\x46indInDockerResponse\x12!\n\x05nodes\x18\x01 \x03(\x0b\x32\x12.h9s.v1.NodeDocker\"\x97\x01\n\nNodeDocker\x12\x11\n\tnode_name\x18\x01 \x01(\t\x12\x0f\n\x07problem\x18\x02 \x01(\t\x12%\n\x07volumes\x18\x03 \x03(\x0b\x32\x14.h9s.v1.DockerVolume\x12,\n\ncontainers\x18\x04 \x03(\x0b\x32\x18.h9s.v1.ForeignContainer\x12\x10\n\x08projects\x18\x05 \x03(\t\"o\n\x0c\x44ockerVolume\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0f\n\x07service\x18\x02 \x01(\t\x12\x0e\n\x06target\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\x0c\n\x04path\x18\x05 \x01(\t\x12\x15\n\ris_of_project\x18\x06 \x01(\x08\"%\n\x14LookAtFoldersRequest\x12\r\n\x05paths\x18\x01 \x03(\t2\xa0\x01\n\x0bHostFolders\x12\x46\n\x0b\x46indFolders\x12\x1a.h9s.v1.FindFoldersRequest\x1a\x1b.h9s.v1.FindFoldersResponse\x12I\n\x0c\x46indInDocker\x12\x1b.h9s.v1.FindInDockerRequest\x1a\x1c.h9s.v1.FindInDockerResponse2\x93\x01\n\x0cLocalFolders\x12\x42\n\rLookAtFolders\x12\x1c.h9s.v1.LookAtFoldersRequest\x1a\x13.h9s.v1.NodeFolders\x12?\n\x0cLookInDocker\x12\x1b.h9s.v1.FindInDockerRequest\x1a\x12.h9s.v1.NodeDockerb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,20 +35,30 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_NODEFOLDERS_FOLDERSENTRY']._loaded_options = None
   _globals['_NODEFOLDERS_FOLDERSENTRY']._serialized_options = b'8\001'
-  _globals['_FINDFOLDERSREQUEST']._serialized_start=56
-  _globals['_FINDFOLDERSREQUEST']._serialized_end=122
-  _globals['_FINDFOLDERSRESPONSE']._serialized_start=124
-  _globals['_FINDFOLDERSRESPONSE']._serialized_end=226
-  _globals['_NODEFOLDERS']._serialized_start=229
-  _globals['_NODEFOLDERS']._serialized_end=454
-  _globals['_NODEFOLDERS_FOLDERSENTRY']._serialized_start=388
-  _globals['_NODEFOLDERS_FOLDERSENTRY']._serialized_end=454
-  _globals['_HOSTFOLDER']._serialized_start=456
-  _globals['_HOSTFOLDER']._serialized_end=532
-  _globals['_LOOKATFOLDERSREQUEST']._serialized_start=534
-  _globals['_LOOKATFOLDERSREQUEST']._serialized_end=571
-  _globals['_HOSTFOLDERS']._serialized_start=573
-  _globals['_HOSTFOLDERS']._serialized_end=658
-  _globals['_LOCALFOLDERS']._serialized_start=660
-  _globals['_LOCALFOLDERS']._serialized_end=742
+  _globals['_FINDFOLDERSREQUEST']._serialized_start=75
+  _globals['_FINDFOLDERSREQUEST']._serialized_end=141
+  _globals['_FINDFOLDERSRESPONSE']._serialized_start=143
+  _globals['_FINDFOLDERSRESPONSE']._serialized_end=245
+  _globals['_NODEFOLDERS']._serialized_start=248
+  _globals['_NODEFOLDERS']._serialized_end=473
+  _globals['_NODEFOLDERS_FOLDERSENTRY']._serialized_start=407
+  _globals['_NODEFOLDERS_FOLDERSENTRY']._serialized_end=473
+  _globals['_HOSTFOLDER']._serialized_start=475
+  _globals['_HOSTFOLDER']._serialized_end=551
+  _globals['_FINDINDOCKERREQUEST']._serialized_start=554
+  _globals['_FINDINDOCKERREQUEST']._serialized_end=703
+  _globals['_WANTEDVOLUME']._serialized_start=705
+  _globals['_WANTEDVOLUME']._serialized_end=767
+  _globals['_FINDINDOCKERRESPONSE']._serialized_start=769
+  _globals['_FINDINDOCKERRESPONSE']._serialized_end=826
+  _globals['_NODEDOCKER']._serialized_start=829
+  _globals['_NODEDOCKER']._serialized_end=980
+  _globals['_DOCKERVOLUME']._serialized_start=982
+  _globals['_DOCKERVOLUME']._serialized_end=1093
+  _globals['_LOOKATFOLDERSREQUEST']._serialized_start=1095
+  _globals['_LOOKATFOLDERSREQUEST']._serialized_end=1132
+  _globals['_HOSTFOLDERS']._serialized_start=1135
+  _globals['_HOSTFOLDERS']._serialized_end=1295
+  _globals['_LOCALFOLDERS']._serialized_start=1298
+  _globals['_LOCALFOLDERS']._serialized_end=1445
 # @@protoc_insertion_point(module_scope)

@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from h9s._pb import core_pb2 as _core_pb2
+from h9s._pb import meta_pb2 as _meta_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -169,6 +170,177 @@ class HostFolder(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___HostFolder: _TypeAlias = HostFolder  # noqa: Y015
+
+@_typing.final
+class FindInDockerRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    PROJECTS_FIELD_NUMBER: _builtins.int
+    DIRECTORY_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
+    PATHS_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    directory: _builtins.str
+    """and its folder, by which its containers are found under any other name."""
+    @_builtins.property
+    def projects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names that the project may have under Compose,"""
+
+    @_builtins.property
+    def volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___WantedVolume]: ...
+    @_builtins.property
+    def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The services whose anonymous volumes are wanted."""
+
+    @_builtins.property
+    def paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The folders whose foreign containers are wanted."""
+
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        projects: _abc.Iterable[_builtins.str] | None = ...,
+        directory: _builtins.str = ...,
+        volumes: _abc.Iterable[Global___WantedVolume] | None = ...,
+        services: _abc.Iterable[_builtins.str] | None = ...,
+        paths: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["directory", b"directory", "namespace", b"namespace", "paths", b"paths", "projects", b"projects", "services", b"services", "volumes", b"volumes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FindInDockerRequest: _TypeAlias = FindInDockerRequest  # noqa: Y015
+
+@_typing.final
+class WantedVolume(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    REPLACED_BY_FIELD_NUMBER: _builtins.int
+    key: _builtins.str
+    """As in the Compose file. `name` is empty unless the file gives one."""
+    name: _builtins.str
+    replaced_by: _builtins.str
+    """For a global service: the folder that takes the volume's place. A node that has files there omits the volume."""
+    def __init__(
+        self,
+        *,
+        key: _builtins.str = ...,
+        name: _builtins.str = ...,
+        replaced_by: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "name", b"name", "replaced_by", b"replaced_by"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WantedVolume: _TypeAlias = WantedVolume  # noqa: Y015
+
+@_typing.final
+class FindInDockerResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeDocker]:
+        """One for each node that runs its pods with Docker."""
+
+    def __init__(
+        self,
+        *,
+        nodes: _abc.Iterable[Global___NodeDocker] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["nodes", b"nodes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FindInDockerResponse: _TypeAlias = FindInDockerResponse  # noqa: Y015
+
+@_typing.final
+class NodeDocker(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_NAME_FIELD_NUMBER: _builtins.int
+    PROBLEM_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
+    CONTAINERS_FIELD_NUMBER: _builtins.int
+    PROJECTS_FIELD_NUMBER: _builtins.int
+    node_name: _builtins.str
+    """Empty if the caller may not know it."""
+    problem: _builtins.str
+    """Why the node has not answered."""
+    @_builtins.property
+    def volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___DockerVolume]:
+        """Only those that are not known to be empty."""
+
+    @_builtins.property
+    def containers(self) -> _containers.RepeatedCompositeFieldContainer[_meta_pb2.ForeignContainer]: ...
+    @_builtins.property
+    def projects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the request, and those of the projects that were started from its folder."""
+
+    def __init__(
+        self,
+        *,
+        node_name: _builtins.str = ...,
+        problem: _builtins.str = ...,
+        volumes: _abc.Iterable[Global___DockerVolume] | None = ...,
+        containers: _abc.Iterable[_meta_pb2.ForeignContainer] | None = ...,
+        projects: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["containers", b"containers", "node_name", b"node_name", "problem", b"problem", "projects", b"projects", "volumes", b"volumes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeDocker: _TypeAlias = NodeDocker  # noqa: Y015
+
+@_typing.final
+class DockerVolume(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    SERVICE_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    IS_OF_PROJECT_FIELD_NUMBER: _builtins.int
+    key: _builtins.str
+    """A named volume has the key that was asked for. An anonymous one has its service, and its path in the container."""
+    service: _builtins.str
+    target: _builtins.str
+    name: _builtins.str
+    """Its name in Docker, and its folder on the machine. Both are empty if the caller may not know them."""
+    path: _builtins.str
+    is_of_project: _builtins.bool
+    """Compose has created it for the project. Otherwise only its name matches."""
+    def __init__(
+        self,
+        *,
+        key: _builtins.str = ...,
+        service: _builtins.str = ...,
+        target: _builtins.str = ...,
+        name: _builtins.str = ...,
+        path: _builtins.str = ...,
+        is_of_project: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_of_project", b"is_of_project", "key", b"key", "name", b"name", "path", b"path", "service", b"service", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DockerVolume: _TypeAlias = DockerVolume  # noqa: Y015
 
 @_typing.final
 class LookAtFoldersRequest(_message.Message):

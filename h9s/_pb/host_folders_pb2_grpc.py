@@ -39,6 +39,11 @@ class HostFoldersStub(object):
                 request_serializer=h9s_dot_v1_dot_host__folders__pb2.FindFoldersRequest.SerializeToString,
                 response_deserializer=h9s_dot_v1_dot_host__folders__pb2.FindFoldersResponse.FromString,
                 _registered_method=True)
+        self.FindInDocker = channel.unary_unary(
+                '/h9s.v1.HostFolders/FindInDocker',
+                request_serializer=h9s_dot_v1_dot_host__folders__pb2.FindInDockerRequest.SerializeToString,
+                response_deserializer=h9s_dot_v1_dot_host__folders__pb2.FindInDockerResponse.FromString,
+                _registered_method=True)
 
 
 class HostFoldersServicer(object):
@@ -52,6 +57,15 @@ class HostFoldersServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FindInDocker(self, request, context):
+        """Ask the Docker of each node for a project's volumes, and for foreign containers on its folders. The caller must
+        be allowed to create claims in the namespace. One who may neither mount host paths there nor inspect nodes
+        learns only which of the volumes exist. Changes nothing. Leader only.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_HostFoldersServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -59,6 +73,11 @@ def add_HostFoldersServicer_to_server(servicer, server):
                     servicer.FindFolders,
                     request_deserializer=h9s_dot_v1_dot_host__folders__pb2.FindFoldersRequest.FromString,
                     response_serializer=h9s_dot_v1_dot_host__folders__pb2.FindFoldersResponse.SerializeToString,
+            ),
+            'FindInDocker': grpc.unary_unary_rpc_method_handler(
+                    servicer.FindInDocker,
+                    request_deserializer=h9s_dot_v1_dot_host__folders__pb2.FindInDockerRequest.FromString,
+                    response_serializer=h9s_dot_v1_dot_host__folders__pb2.FindInDockerResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -98,6 +117,33 @@ class HostFolders(object):
             metadata,
             _registered_method=True)
 
+    @staticmethod
+    def FindInDocker(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/h9s.v1.HostFolders/FindInDocker',
+            h9s_dot_v1_dot_host__folders__pb2.FindInDockerRequest.SerializeToString,
+            h9s_dot_v1_dot_host__folders__pb2.FindInDockerResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
 
 class LocalFoldersStub(object):
     """Served by howbelets, for apiservers.
@@ -114,6 +160,11 @@ class LocalFoldersStub(object):
                 request_serializer=h9s_dot_v1_dot_host__folders__pb2.LookAtFoldersRequest.SerializeToString,
                 response_deserializer=h9s_dot_v1_dot_host__folders__pb2.NodeFolders.FromString,
                 _registered_method=True)
+        self.LookInDocker = channel.unary_unary(
+                '/h9s.v1.LocalFolders/LookInDocker',
+                request_serializer=h9s_dot_v1_dot_host__folders__pb2.FindInDockerRequest.SerializeToString,
+                response_deserializer=h9s_dot_v1_dot_host__folders__pb2.NodeDocker.FromString,
+                _registered_method=True)
 
 
 class LocalFoldersServicer(object):
@@ -126,6 +177,12 @@ class LocalFoldersServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def LookInDocker(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LocalFoldersServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -133,6 +190,11 @@ def add_LocalFoldersServicer_to_server(servicer, server):
                     servicer.LookAtFolders,
                     request_deserializer=h9s_dot_v1_dot_host__folders__pb2.LookAtFoldersRequest.FromString,
                     response_serializer=h9s_dot_v1_dot_host__folders__pb2.NodeFolders.SerializeToString,
+            ),
+            'LookInDocker': grpc.unary_unary_rpc_method_handler(
+                    servicer.LookInDocker,
+                    request_deserializer=h9s_dot_v1_dot_host__folders__pb2.FindInDockerRequest.FromString,
+                    response_serializer=h9s_dot_v1_dot_host__folders__pb2.NodeDocker.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -163,6 +225,33 @@ class LocalFolders(object):
             '/h9s.v1.LocalFolders/LookAtFolders',
             h9s_dot_v1_dot_host__folders__pb2.LookAtFoldersRequest.SerializeToString,
             h9s_dot_v1_dot_host__folders__pb2.NodeFolders.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def LookInDocker(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/h9s.v1.LocalFolders/LookInDocker',
+            h9s_dot_v1_dot_host__folders__pb2.FindInDockerRequest.SerializeToString,
+            h9s_dot_v1_dot_host__folders__pb2.NodeDocker.FromString,
             options,
             channel_credentials,
             insecure,

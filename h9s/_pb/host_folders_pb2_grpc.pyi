@@ -35,6 +35,11 @@ class HostFoldersStub:
     """Look at the hostPaths of pods on all nodes. The caller must be allowed to create these pods, and their namespace
     if it is missing. Changes nothing, and tells no names of files. Leader only.
     """
+    FindInDocker: _grpc.UnaryUnaryMultiCallable[_host_folders_pb2.FindInDockerRequest, _host_folders_pb2.FindInDockerResponse]
+    """Ask the Docker of each node for a project's volumes, and for foreign containers on its folders. The caller must
+    be allowed to create claims in the namespace. One who may neither mount host paths there nor inspect nodes
+    learns only which of the volumes exist. Changes nothing. Leader only.
+    """
 
 @_typing.type_check_only
 class HostFoldersAsyncStub(HostFoldersStub):
@@ -42,6 +47,11 @@ class HostFoldersAsyncStub(HostFoldersStub):
     FindFolders: _aio.UnaryUnaryMultiCallable[_host_folders_pb2.FindFoldersRequest, _host_folders_pb2.FindFoldersResponse]  # type: ignore[assignment]
     """Look at the hostPaths of pods on all nodes. The caller must be allowed to create these pods, and their namespace
     if it is missing. Changes nothing, and tells no names of files. Leader only.
+    """
+    FindInDocker: _aio.UnaryUnaryMultiCallable[_host_folders_pb2.FindInDockerRequest, _host_folders_pb2.FindInDockerResponse]  # type: ignore[assignment]
+    """Ask the Docker of each node for a project's volumes, and for foreign containers on its folders. The caller must
+    be allowed to create claims in the namespace. One who may neither mount host paths there nor inspect nodes
+    learns only which of the volumes exist. Changes nothing. Leader only.
     """
 
 class HostFoldersServicer(metaclass=_abc_1.ABCMeta):
@@ -55,6 +65,17 @@ class HostFoldersServicer(metaclass=_abc_1.ABCMeta):
         if it is missing. Changes nothing, and tells no names of files. Leader only.
         """
 
+    @_abc_1.abstractmethod
+    def FindInDocker(
+        self,
+        request: _host_folders_pb2.FindInDockerRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_host_folders_pb2.FindInDockerResponse, _abc.Awaitable[_host_folders_pb2.FindInDockerResponse]]:
+        """Ask the Docker of each node for a project's volumes, and for foreign containers on its folders. The caller must
+        be allowed to create claims in the namespace. One who may neither mount host paths there nor inspect nodes
+        learns only which of the volumes exist. Changes nothing. Leader only.
+        """
+
 def add_HostFoldersServicer_to_server(servicer: HostFoldersServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
 class LocalFoldersStub:
@@ -65,6 +86,7 @@ class LocalFoldersStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> LocalFoldersAsyncStub: ...
     LookAtFolders: _grpc.UnaryUnaryMultiCallable[_host_folders_pb2.LookAtFoldersRequest, _host_folders_pb2.NodeFolders]
+    LookInDocker: _grpc.UnaryUnaryMultiCallable[_host_folders_pb2.FindInDockerRequest, _host_folders_pb2.NodeDocker]
 
 @_typing.type_check_only
 class LocalFoldersAsyncStub(LocalFoldersStub):
@@ -72,6 +94,7 @@ class LocalFoldersAsyncStub(LocalFoldersStub):
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     LookAtFolders: _aio.UnaryUnaryMultiCallable[_host_folders_pb2.LookAtFoldersRequest, _host_folders_pb2.NodeFolders]  # type: ignore[assignment]
+    LookInDocker: _aio.UnaryUnaryMultiCallable[_host_folders_pb2.FindInDockerRequest, _host_folders_pb2.NodeDocker]  # type: ignore[assignment]
 
 class LocalFoldersServicer(metaclass=_abc_1.ABCMeta):
     """Served by howbelets, for apiservers."""
@@ -82,5 +105,12 @@ class LocalFoldersServicer(metaclass=_abc_1.ABCMeta):
         request: _host_folders_pb2.LookAtFoldersRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_host_folders_pb2.NodeFolders, _abc.Awaitable[_host_folders_pb2.NodeFolders]]: ...
+
+    @_abc_1.abstractmethod
+    def LookInDocker(
+        self,
+        request: _host_folders_pb2.FindInDockerRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_host_folders_pb2.NodeDocker, _abc.Awaitable[_host_folders_pb2.NodeDocker]]: ...
 
 def add_LocalFoldersServicer_to_server(servicer: LocalFoldersServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

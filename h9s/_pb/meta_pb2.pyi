@@ -404,6 +404,7 @@ class ConditionDetails(_message.Message):
 
     ENDED_PODS_FIELD_NUMBER: _builtins.int
     CONTAINERS_FIELD_NUMBER: _builtins.int
+    FOREIGN_CONTAINERS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def ended_pods(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Ended, of a ReplicaSet: the pods that have done their work and are not replaced."""
@@ -412,19 +413,110 @@ class ConditionDetails(_message.Message):
     def containers(self) -> _containers.RepeatedCompositeFieldContainer[Global___ContainerImageDetails]:
         """h9s.io/ImageDetails, of a stack's pod."""
 
+    @_builtins.property
+    def foreign_containers(self) -> _containers.RepeatedCompositeFieldContainer[Global___ForeignContainer]:
+        """h9s.io/ForeignContainers, of a stack's pod."""
+
     def __init__(
         self,
         *,
         ended_pods: _abc.Iterable[_builtins.str] | None = ...,
         containers: _abc.Iterable[Global___ContainerImageDetails] | None = ...,
+        foreign_containers: _abc.Iterable[Global___ForeignContainer] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["containers", b"containers", "ended_pods", b"ended_pods"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["containers", b"containers", "ended_pods", b"ended_pods", "foreign_containers", b"foreign_containers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ConditionDetails: _TypeAlias = ConditionDetails  # noqa: Y015
+
+@_typing.final
+class ForeignContainer(_message.Message):
+    """A container of a node's Docker that h9s does not own. It runs, or Docker would start it at its own next start."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    PROJECT_FIELD_NUMBER: _builtins.int
+    SERVICE_FIELD_NUMBER: _builtins.int
+    RUNS_FIELD_NUMBER: _builtins.int
+    RESTART_POLICY_FIELD_NUMBER: _builtins.int
+    IS_INTENDED_FIELD_NUMBER: _builtins.int
+    MOUNTS_FIELD_NUMBER: _builtins.int
+    WRITES_ELSEWHERE_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    name: _builtins.str
+    image: _builtins.str
+    project: _builtins.str
+    """From the labels of Docker Compose."""
+    service: _builtins.str
+    runs: _builtins.bool
+    """It is also set while the container is paused or restarting."""
+    restart_policy: _builtins.str
+    """Only of a container that does not run: always, unless-stopped or on-failure."""
+    is_intended: _builtins.bool
+    """It has the label which says that it is meant to run beside stacks."""
+    writes_elsewhere: _builtins.bool
+    """It also writes to data that is not among `mounts`."""
+    @_builtins.property
+    def mounts(self) -> _containers.RepeatedCompositeFieldContainer[Global___ForeignMount]: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        name: _builtins.str = ...,
+        image: _builtins.str = ...,
+        project: _builtins.str = ...,
+        service: _builtins.str = ...,
+        runs: _builtins.bool = ...,
+        restart_policy: _builtins.str = ...,
+        is_intended: _builtins.bool = ...,
+        mounts: _abc.Iterable[Global___ForeignMount] | None = ...,
+        writes_elsewhere: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "image", b"image", "is_intended", b"is_intended", "mounts", b"mounts", "name", b"name", "project", b"project", "restart_policy", b"restart_policy", "runs", b"runs", "service", b"service", "writes_elsewhere", b"writes_elsewhere"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ForeignContainer: _TypeAlias = ForeignContainer  # noqa: Y015
+
+@_typing.final
+class ForeignMount(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SOURCE_FIELD_NUMBER: _builtins.int
+    REAL_SOURCE_FIELD_NUMBER: _builtins.int
+    WRITES_FIELD_NUMBER: _builtins.int
+    FOLDERS_FIELD_NUMBER: _builtins.int
+    source: _builtins.str
+    """The path on the machine, as Docker has it, and without symbolic links if that differs."""
+    real_source: _builtins.str
+    writes: _builtins.bool
+    @_builtins.property
+    def folders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The stack's paths that are this path, a part of it or a parent of it."""
+
+    def __init__(
+        self,
+        *,
+        source: _builtins.str = ...,
+        real_source: _builtins.str = ...,
+        writes: _builtins.bool = ...,
+        folders: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["folders", b"folders", "real_source", b"real_source", "source", b"source", "writes", b"writes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ForeignMount: _TypeAlias = ForeignMount  # noqa: Y015
 
 @_typing.final
 class ContainerImageDetails(_message.Message):
