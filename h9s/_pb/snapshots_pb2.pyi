@@ -214,6 +214,8 @@ class ClaimRestoreSpec(_message.Message):
     STORAGE_CLASS_NAME_FIELD_NUMBER: _builtins.int
     BACKUP_RESTORE_UID_FIELD_NUMBER: _builtins.int
     MODE_FIELD_NUMBER: _builtins.int
+    HIDE_FROM_FIELD_NUMBER: _builtins.int
+    WITHOUT_BACKUPS_FIELD_NUMBER: _builtins.int
     snapshot_name: _builtins.str
     """The source: exactly one of these two, unless it is a move."""
     source_claim_name: _builtins.str
@@ -232,6 +234,13 @@ class ClaimRestoreSpec(_message.Message):
     """FromSnapshot, FromClaim, FromBackup or Move. It must agree with the fields above, and defaults to what they say.
     It is empty in objects that an earlier version has stored.
     """
+    without_backups: _builtins.bool
+    @_builtins.property
+    def hide_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """For a move of a host folder: the stacks that mount a folder above it, and may be left with its old files.
+        The cluster's backups must then include the new volume, unless without_backups is set.
+        """
+
     def __init__(
         self,
         *,
@@ -244,10 +253,12 @@ class ClaimRestoreSpec(_message.Message):
         storage_class_name: _builtins.str = ...,
         backup_restore_uid: _builtins.str = ...,
         mode: _builtins.str = ...,
+        hide_from: _abc.Iterable[_builtins.str] | None = ...,
+        without_backups: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_restore_uid", b"backup_restore_uid", "claim_name", b"claim_name", "create_only", b"create_only", "mode", b"mode", "move", b"move", "node_name", b"node_name", "snapshot_name", b"snapshot_name", "source_claim_name", b"source_claim_name", "storage_class_name", b"storage_class_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_restore_uid", b"backup_restore_uid", "claim_name", b"claim_name", "create_only", b"create_only", "hide_from", b"hide_from", "mode", b"mode", "move", b"move", "node_name", b"node_name", "snapshot_name", b"snapshot_name", "source_claim_name", b"source_claim_name", "storage_class_name", b"storage_class_name", "without_backups", b"without_backups"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -20,6 +20,7 @@ from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Volume
 from h9s.api import conditions
 from h9s.api.backups import backups
+from h9s.api.backups.exclusions import listed_volumes, listed_words, spellings, why_excluded
 from h9s.api.cluster import releases
 from h9s.api.images import loaded_images
 from h9s.api.objects import controller_of
@@ -207,34 +208,19 @@ class Inventory:
         if wish not in ("", "true", "false", backups.LIVE):
             self.warnings.append(f"{backups.part_name(part)}: {backups.INCLUDE} must be true, false or live")
         volume = self._state.find(PersistentVolume, "", claim.spec.volume_name)
-        if why := self._why_excluded(claim, volume, mounts, wish) or _why_without_data(claim, volume):
+        namespace = self._state.find(Namespace, "", claim.metadata.namespace)
+        if why := why_excluded(claim, (volume, namespace), mounts) or _why_without_data(claim, volume):
             return why
 
         if volume is None or not storage.refers_to(volume, claim):
             part.problem = "it has lost its volume"
         elif is_provisioned(volume):
             _take_from_its_node(part, volume, wish)
-        elif wish or any(name in _listed(pod, *backups.INCLUDED_VOLUMES) for pod, name in mounts):
+        elif wish or any(name in listed_volumes(pod, *backups.INCLUDED_VOLUMES) for pod, name in mounts):
             self._take_as_folder(part, volume, mounts, wish)
         else:
             return f"{_location(volume.spec)}; the claim's annotation {backups.INCLUDE}=true includes it"
         self.parts.append(part)
-        return ""
-
-    def _why_excluded(
-        self,
-        claim: PersistentVolumeClaim,
-        volume: PersistentVolume | None,
-        mounts: Sequence[tuple[Pod, str]],
-        wish: str,
-    ) -> str:
-        """Return how a user has excluded the claim, or "". Pods can do so only if all of them agree."""
-        pods_agree = all(name in _listed(pod, backups.EXCLUDED_VOLUMES) for pod, name in mounts)
-        if wish == "false" or (mounts and pods_agree):
-            return "an annotation excludes it"
-        labelled = (claim, volume, self._state.find(Namespace, "", claim.metadata.namespace))
-        if any(each and each.metadata.labels.get(backups.EXCLUDED) == "true" for each in labelled):
-            return f"the label {backups.EXCLUDED} excludes it"
         return ""
 
     def _take_as_folder(
@@ -268,7 +254,9 @@ class Inventory:
     def _pod_volumes(self, active: Sequence[Pod]) -> Iterator[str]:
         """Add the folders that pods mount without a claim and ask for, and yield the others."""
         for pod in active:
-            wanted = _listed(pod, *backups.INCLUDED_VOLUMES) - _listed(pod, backups.EXCLUDED_VOLUMES)
+            wanted = listed_volumes(pod, *backups.INCLUDED_VOLUMES) - listed_volumes(
+                pod, backups.EXCLUDED_VOLUMES
+            )
             self.warnings += _annotation_warnings(pod)
             for volume in pod.spec.volumes:
                 title = f"volume {volume.name} of {_title(pod)}"
@@ -376,38 +364,17 @@ def _pod_spec(workload: CronJob | DaemonSet | Deployment | StatefulSet) -> PodSp
     return spec.template.spec
 
 
-def _listed(pod: Pod, *annotations: str) -> set[str]:
-    """Return the names of the volumes that these annotations mean."""
-    words = _words(pod, *annotations)
-    return {each.name for each in pod.spec.volumes if words.intersection(_spellings(pod, each))}
-
-
-def _words(pod: Pod, *annotations: str) -> set[str]:
-    """Return the entries of these annotations, which are lists with commas. Paths are normalized."""
-    texts = (pod.metadata.annotations.get(each, "") for each in annotations)
-    words = {word.strip() for text in texts for word in text.split(",")} - {""}
-    return {host_folders.plain(word) if word.startswith("/") else word for word in words}
-
-
-def _spellings(pod: Pod, volume: Volume) -> list[str]:
-    """Return the words by which an annotation can name the volume: its path on the host, its paths in
-    containers, and its name."""
-    mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
-    inside = [mount.mount_path for mount in mounts if mount.name == volume.name]
-    return [*map(host_folders.plain, filter(None, (volume.host_path.path, *inside))), volume.name]
-
-
 def _word(pod: Pod, volume: Volume) -> str:
     """Return the first spelling that a list with commas can hold."""
-    return next(each for each in _spellings(pod, volume) if "," not in each and each == each.strip())
+    return next(each for each in spellings(pod, volume) if "," not in each and each == each.strip())
 
 
 def _annotation_warnings(pod: Pod) -> Iterator[str]:
     """Yield warnings about the pod's annotations that may not mean what their writer did."""
-    words = _words(pod, *backups.INCLUDED_VOLUMES)
-    for word in sorted(words.difference(*(_spellings(pod, each) for each in pod.spec.volumes))):
+    words = listed_words(pod, *backups.INCLUDED_VOLUMES)
+    for word in sorted(words.difference(*(spellings(pod, each) for each in pod.spec.volumes))):
         yield f"{_title(pod)} has no volume {word[:200]!r}, which its annotation names"
-    words |= _words(pod, backups.EXCLUDED_VOLUMES)
+    words |= listed_words(pod, backups.EXCLUDED_VOLUMES)
     if STACK_LABEL not in pod.metadata.labels:
         return
     for each in pod.spec.volumes:

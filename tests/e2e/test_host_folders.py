@@ -219,3 +219,51 @@ def check_a_new_deploy_uses_the_volume_and_leaves_the_folder(site, folder, text)
 def check_a_backup_from_before_the_move_is_restored(site):
     site.ok("backup restore before --replace")
     block_until(lambda: site.run("exec deployment/saver -- cat /mnt/note").output == "monday")
+
+
+def test_a_folder_is_adopted_although_other_stacks_mount_its_parent(site, folder):
+    texts = {"saver": compose(job=f"{folder}:/mnt"), "wiki": compose(app=f"{folder}/part:/mnt")}
+    for stack, text in texts.items():
+        site.namespace = stack
+        site.ok(f"stack deploy -c - {stack}", stdin=text)
+    move = f"volume move {folder}/part --class local-path"
+    assert "add --hide-from saver" in site.fails(move)
+    assert "add --hide-from saver" in site.fails(f"{move} --hide-from safer")
+    assert "has a schedule" in site.fails(f"{move} --hide-from saver")
+    site.ok("backup target set away --schedule", "0 3 29 2 *")
+    said = site.ok(f"{move} --hide-from saver")
+    site.ok("backup target set away --schedule never")
+    assert f"stack saver in namespace saver mounts {folder}, and no longer sees changes" in said
+    assert "h9s' backups take over" in said
+
+    check_backups_have_taken_over(site, folder)
+    check_the_other_stack_keeps_its_tie(site, folder, texts["saver"])
+    check_a_later_stack_can_mount_the_parent(site, folder)
+    site.namespace = "wiki"
+    assert "Warning" not in site.ok("stack deploy -c - wiki", stdin=texts["wiki"])
+
+
+def check_backups_have_taken_over(site, folder):
+    site.ok("rollout status deployment/app")
+    block_until(lambda: site.run("exec deployment/app -- sh -c", "echo -n tuesday >/mnt/note").exit_code == 0)
+    site.run("backup create adopted")
+    (part,) = [it for it in site.get("clusterbackup adopted")["status"]["parts"] if it["namespace"] == "wiki"]
+    assert (part["name"], part["type"]) == (host_folders.claim_name(f"{folder}/part"), "Claim")
+    assert part["snapshot"]
+
+
+def check_the_other_stack_keeps_its_tie(site, folder, text):
+    site.namespace = "saver"
+    before = site.get(f"pvc {host_folders.claim_name(str(folder))}"), running_pods(site)[0]["metadata"]["uid"]
+    assert "a backup of them is stale" in site.ok("stack deploy -c - saver", stdin=text)
+    after = site.get(f"pvc {host_folders.claim_name(str(folder))}"), running_pods(site)[0]["metadata"]["uid"]
+    assert after == before
+    assert site.ok("exec deployment/job -- cat /mnt/part/note") == "monday"
+    assert "Up" in site.ok("why stack/saver")
+
+
+def check_a_later_stack_can_mount_the_parent(site, folder):
+    site.namespace = "editor"
+    said = site.ok("stack deploy -c - editor", stdin=compose(editor=f"{folder}:/mnt"))
+    assert "changes to them do not reach that stack" in said
+    assert "Up" in site.ok("why stack/editor")

@@ -46,6 +46,12 @@ def restore_errors(restore: ClaimRestore) -> FieldErrors:
         errors += check.error("spec.storageClassName", "is only for a move")
     elif bool(spec.snapshot_name) == bool(spec.source_claim_name):
         errors += check.error("spec", "must have exactly one of snapshotName and sourceClaimName")
+    if spec.hide_from and mode != snapshots.MOVE:
+        errors += check.error("spec.hideFrom", "is only for a move")
+    if spec.without_backups and not spec.hide_from:
+        errors += check.error("spec.withoutBackups", "needs hideFrom")
+    for index, stack in enumerate(spec.hide_from):
+        errors += check.reference(f"spec.hideFrom[{index}]", stack)
     errors += check.enum("spec.mode", spec.mode, ("", *snapshots.TRANSITIONS))
     if not errors and spec.mode not in ("", mode):
         errors += check.error("spec.mode", f"is {spec.mode}, but the other fields are those of {mode}")

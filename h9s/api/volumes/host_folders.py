@@ -91,12 +91,16 @@ def is_shared(path: str, annotations: Mapping[str, str]) -> bool:
 def data_paths(spec: PodSpec) -> dict[str, bool]:
     """Return the hostPaths that containers mount and that are not the system's, and whether any may write
     there."""
+    return {path: is_written for path, is_written in mounted_paths(spec).items() if not is_system_path(path)}
+
+
+def mounted_paths(spec: PodSpec) -> dict[str, bool]:
+    """Return the hostPaths that containers mount, except devices and sockets, and whether any may write
+    there."""
     paths: dict[str, str] = {}
     for volume in spec.volumes:
         if volume.HasField("host_path") and not volume.host_path.type.endswith(("Device", "Socket")):
-            path = plain(volume.host_path.path)
-            if not is_system_path(path):
-                paths[volume.name] = path
+            paths[volume.name] = plain(volume.host_path.path)
     if not paths:
         return {}
     is_written: dict[str, bool] = {}

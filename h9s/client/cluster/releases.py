@@ -1,10 +1,10 @@
-"""Refuses work with servers that are older than the previous release. See `h9s.api.cluster.releases`."""
+"""Refuses work with servers that are too old for it. See `h9s.api.cluster.releases`."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from h9s.api.cluster.releases import HOW_TO_GO_ON, is_too_old
+from h9s.api.cluster.releases import HOW_TO_GO_ON, PREVIOUS_LEVEL, PREVIOUS_VERSION, is_too_old
 from h9s.errors import RefusedError
 
 if TYPE_CHECKING:
@@ -20,3 +20,10 @@ async def require_supported_server(client: Client) -> None:
             f"server {status.replica_id} runs h9s {status.version}, which is too old for this version. "
             f"{HOW_TO_GO_ON}"
         )
+
+
+async def require_upgraded_servers(client: Client, option: str) -> None:
+    """Raise RefusedError while a server may run the previous release, which would ignore this option."""
+    status = await client.cluster_status()
+    if status.feature_level <= PREVIOUS_LEVEL:
+        raise RefusedError(f"{option} needs a newer h9s than {PREVIOUS_VERSION} on all servers: upgrade them")

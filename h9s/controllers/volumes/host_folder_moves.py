@@ -7,61 +7,73 @@ from collections.abc import Iterable
 from h9s._pb.api_pb2 import Operation
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api.kinds import ApiObject
-from h9s.api.objects import controller_of, object_name
+from h9s.api.backups.exclusions import why_excluded
+from h9s.api.objects import controller_of
 from h9s.api.stacks.stack_labels import STACK_LABEL
-from h9s.api.volumes import host_folders, storage
-from h9s.api.volumes.untied_host_folders import has_one_pod
-from h9s.api.workloads.pod_templates import template_of
+from h9s.api.volumes import folder_adoption, host_folders, storage
 from h9s.client import operations
 from h9s.controllers.volumes.host_folders import pods_on_folder
+from h9s.controllers.volumes.new_volumes import RestoreState
 from h9s.errors import RefusedError
 
 
-def require_adoptable(claim: PersistentVolumeClaim, workloads: Iterable[ApiObject]) -> None:
-    """Raise RefusedError if a service or workload would keep using the folder while the stack uses the
-    volume.
-
-    `workloads` has all workloads of the cluster, and its active pods.
-    """
-    folder = host_folders.folder_of(claim)
+def require_adoptable(claim: PersistentVolumeClaim, state: RestoreState) -> None:
+    """Raise RefusedError if anything would keep using the folder while the stack uses the volume, unless the
+    move hides the folder from it. Also refuse if a pod of the stack might not start again."""
+    folder, spec = host_folders.folder_of(claim), state.restore.spec
     # Services that use the same path on another node have a folder of their own there.
     if apart := host_folders.services_apart(claim):
         service, node = next(iter(apart.items()))
         where = f"on node {node}" if node else "on each machine that it runs on"
         raise RefusedError(f"{folder} cannot be adopted: service {service} has its own {where}")
-    for workload in workloads:
-        _require_switch_to_volume(claim, workload)
-
-
-def _require_switch_to_volume(claim: PersistentVolumeClaim, workload: ApiObject) -> None:
-    """Raise RefusedError if a workload or a pod uses the claim's folder, and would keep using it after
-    the move, or might not start again."""
-    folder = host_folders.folder_of(claim)
-    pod = workload if isinstance(workload, Pod) else template_of(workload)
-    if pod is None:
-        return
-    paths = [path for path in host_folders.data_paths(pod.spec) if host_folders.overlaps(path, folder)]
-    if not paths:
-        return
-
-    # A service gets the volume only if it is of the claim's stack, has one pod, and mounts no parent folder.
-    namespace, stack = workload.metadata.namespace, pod.metadata.labels.get(STACK_LABEL)
-    is_own = namespace == claim.metadata.namespace and host_folders.is_for(claim, pod.metadata.labels)
-    stays_inside = all(host_folders.is_inside(path, folder) for path in paths)
-    if not (is_own and has_one_pod(workload) and stays_inside):
-        who = f"stack {stack}" if stack and not is_own else object_name(workload)
-        raise RefusedError(
-            f"{folder} cannot be adopted: {who} in namespace {namespace} mounts {paths[0]}, and would "
-            "keep using the old files"
-        )
-
+    if refusal := _examine(claim, state).refusal(spec.hide_from):
+        raise RefusedError(refusal)
+    if spec.hide_from and not spec.without_backups:
+        _require_backups(claim, state)
     # The move stops the pods, and only a ReplicaSet is sure to create them again.
-    owner = controller_of(workload)
-    if isinstance(workload, Pod) and (owner is None or owner.kind != "ReplicaSet"):
+    for pod in pods_on_folder(claim, state.pods):
+        owner = controller_of(pod)
+        if owner is None or owner.kind != "ReplicaSet":
+            raise RefusedError(
+                f"pod {pod.metadata.name!r} uses {folder} and might not start again: wait until it has "
+                "finished, or delete it"
+            )
+
+
+def consequences(claim: PersistentVolumeClaim, state: RestoreState) -> list[str]:
+    """Return what the user has to know when the folder has been adopted."""
+    folder, home, spec = host_folders.folder_of(claim), host_folders.node_of(claim), state.restore.spec
+    return [
+        f"the folder {folder} stays on node {home} as it is now, and the stack no longer uses it",
+        *_examine(claim, state).consequences(spec.hide_from, without_backups=spec.without_backups),
+    ]
+
+
+def _examine(claim: PersistentVolumeClaim, state: RestoreState) -> folder_adoption.Adoption:
+    return folder_adoption.examine(
+        host_folders.folder_of(claim),
+        stack=claim.metadata.labels.get(STACK_LABEL, ""),
+        namespace=claim.metadata.namespace,
+        workloads=state.workloads,
+    )
+
+
+def _require_backups(claim: PersistentVolumeClaim, state: RestoreState) -> None:
+    """Raise RefusedError unless the cluster's backups will include the claim's new volume."""
+    folder = host_folders.folder_of(claim)
+    mounts = [
+        (pod, volume.name)
+        for pod in pods_on_folder(claim, state.pods)
+        for volume in pod.spec.volumes
+        if host_folders.is_inside(host_folders.plain(volume.host_path.path), folder)
+    ]
+    problem = state.why_no_backups
+    if exclusion := why_excluded(claim, [state.namespace], mounts):
+        problem = f"they leave out the claim {claim.metadata.name}, because {exclusion}"
+    if problem:
         raise RefusedError(
-            f"pod {workload.metadata.name!r} uses {folder} and might not start again: wait until it has "
-            "finished, or delete it"
+            f"{folder} cannot be adopted: a backup job of another stack would go stale, and h9s' backups"
+            f" cannot take over, since {problem}. To go on without a backup, add --without-backups"
         )
 
 

@@ -15,7 +15,7 @@ from dataclasses import replace
 from h9s._pb import core_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.objects import controller_of
-from h9s.api.volumes import replication, snapshots, storage
+from h9s.api.volumes import host_folders, replication, snapshots, storage
 from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
@@ -43,8 +43,10 @@ def start(state: RestoreState) -> Decision:
     state = replace(state, restore=started)
     keeps_class = spec.storage_class_name in ("", storage.class_of(around.claim))
     if state.folder_claim is not None:
-        host_folder_moves.require_adoptable(state.folder_claim, state.workloads)
+        host_folder_moves.require_adoptable(state.folder_claim, state)
         keeps_class = not spec.storage_class_name
+    elif spec.hide_from and not host_folders.folder_of(around.claim):
+        raise RefusedError(f"claim {spec.claim_name!r} is no host folder: leave out --hide-from")
     if keeps_class and status.node_name == current:
         return advance(started, snapshots.SUCCEEDED, message="it is already there: nothing was moved")
     around.require_nodes(current, status.node_name)
@@ -73,16 +75,18 @@ def stop_pods(state: RestoreState, node: str) -> Decision:
     closing = new_volumes.close_old_volume(state, node_name=node)
     if (claim := state.folder_claim) is None:
         return closing
-    host_folder_moves.require_adoptable(claim, state.workloads)
+    host_folder_moves.require_adoptable(claim, state)
     return Decision((*closing.operations, *host_folder_moves.without_earlier_pods(claim, state.pods)))
 
 
 def bind(state: RestoreState, node: str) -> Decision:
     """End the move, unless workloads that could not follow have appeared while the files were copied."""
+    remarks = []
     if state.folder_claim is not None:
-        host_folder_moves.require_adoptable(state.folder_claim, state.workloads)
+        host_folder_moves.require_adoptable(state.folder_claim, state)
+        remarks = host_folder_moves.consequences(state.folder_claim, state)
     _require_pods_can_follow(state, node)
-    return new_volumes.bind(state, node)
+    return new_volumes.bind(state, node, remarks)
 
 
 def _require_built_in(state: RestoreState, name: str) -> None:

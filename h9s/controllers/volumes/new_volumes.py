@@ -48,6 +48,9 @@ class RestoreState:
     pinned: Container[str] = ()
     #: For a move of a host folder: the workloads and active pods of all namespaces.
     workloads: Sequence[ApiObject] = ()
+    #: For a move that hides a folder from other stacks: what decides whether backups include its volume.
+    namespace: core_pb2.Namespace | None = None
+    why_no_backups: str = ""
 
     @property
     def mode(self) -> str:
@@ -228,9 +231,9 @@ def close_old_volume(state: RestoreState, **status: Any) -> Decision:
     return Decision((operations.update(volume), *advance(restore, snapshots.STOPPING, **status).operations))
 
 
-def bind(state: RestoreState, node_name: str) -> Decision:
+def bind(state: RestoreState, node_name: str, remarks: Sequence[str] = ()) -> Decision:
     """Return the commit that ends the restore: it creates the new volume, and creates the claim or points it
-    to that volume. The claim's old volume is then reclaimed like any other."""
+    to that volume. The claim's old volume is then reclaimed like any other. `remarks` are for the user."""
     around = state.around
     claim = claim_to_bind(state)
     node = state.around.nodes[node_name]
@@ -253,12 +256,8 @@ def bind(state: RestoreState, node_name: str) -> Decision:
         done.status.message = "; ".join(filter(None, (record.status.message, remark)))
     if host_folders.folder_of(claim) and _holds_the_folder(state):
         volume.metadata.annotations[host_folders.ADOPTED_FOLDER] = host_folders.folder_of(claim)
-    if (tie := state.folder_claim) is not None:
-        folder = host_folders.folder_of(tie)
-        home = host_folders.node_of(tie)
-        kept = f"the folder {folder} stays on node {home} as it is now, and the stack no longer uses it"
-        done.status.message = "; ".join(filter(None, (kept, done.status.message)))
-    elif old_claim is not None and old_volume is not None and storage.refers_to(old_volume, old_claim):
+    done.status.message = "; ".join(filter(None, (*remarks, done.status.message)))
+    if state.folder_claim is None and old_claim and old_volume and storage.refers_to(old_volume, old_claim):
         # Somebody may have set Retain on the volume itself.
         volume.spec.persistent_volume_reclaim_policy = old_volume.spec.persistent_volume_reclaim_policy
     elif policy := done.status.backup.reclaim_policy:

@@ -27,6 +27,7 @@ from h9s.api.volumes.snapshots import (
 )
 from h9s.api.workloads import pods
 from h9s.client import operations
+from h9s.client.cluster.backup_targets import why_no_backups
 from h9s.client.informer import Key
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch, watch_own
@@ -360,6 +361,9 @@ class RestoreController(Controller[Key]):
             state = self._with_pods_and_volumes(state)
             if state.folder_claim is not None:
                 state = self._with_workloads(state)
+            if state.folder_claim is not None and restore.spec.hide_from:
+                namespace = self._cluster.namespaces.get("", restore.metadata.namespace)
+                state = replace(state, namespace=namespace, why_no_backups=await why_no_backups(self._client))
         return decide(state)
 
     def _rivals_of(self, restore: ClaimRestore) -> list[ClaimRestore]:

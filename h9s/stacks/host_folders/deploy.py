@@ -139,7 +139,8 @@ class HostFolders:
             ties.add_note(folder, f"{folder} is shared now: new pods may start on any node")
         ties.warnings += shared_paths.missing_mount_warnings(shared, nodes)
         ties.warnings += [
-            f"another stack has moved files of {path} into a volume: this one sees them as they were before"
+            f"another stack has moved files of {path} into a volume: this one sees them as they were before,"
+            " so a backup of them is stale, and changes to them do not reach that stack"
             for path in found.adopted_paths
         ]
         return ties

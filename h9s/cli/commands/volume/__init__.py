@@ -187,9 +187,26 @@ _quiet_option = click.option("-q", "--quiet", is_flag=True, help="Do not show pr
 @click.option(
     "--node", default="", shell_complete=complete_nodes, help="The new node. The pods move there too."
 )
+@click.option(
+    "--hide-from",
+    metavar="STACK,...",
+    multiple=True,
+    help="Adopt a host folder although these stacks mount a folder above it. They keep seeing its old files.",
+)
+@click.option(
+    "--without-backups", is_flag=True, help="Allow --hide-from although h9s will not back the volume up."
+)
 @_quiet_option
 @pass_session
-def move_claim(session: Session, claim: str, storage_class: str, node: str, quiet: bool) -> None:
+def move_claim(
+    session: Session,
+    claim: str,
+    storage_class: str,
+    node: str,
+    hide_from: tuple[str, ...],
+    without_backups: bool,
+    quiet: bool,
+) -> None:
     """Move a volume to another storage class or node. Its pods stop while the files are copied.
 
     You do not need to change any manifests. If the move fails or you press Ctrl-C, the pods continue with
@@ -197,13 +214,26 @@ def move_claim(session: Session, claim: str, storage_class: str, node: str, quie
 
     CLAIM can also be a host folder that a stack mounts, such as /srv/app. The stack then gets a volume with
     a copy of the files, and the folder is left unchanged.
+
+    If another stack mounts a folder above it, such as /srv, name that stack in --hide-from. It no longer
+    sees changes of the files, so a backup job in it goes stale. h9s' own backups take over, which needs a
+    backup target with a schedule, or else --without-backups.
     """
+    from h9s.api.stacks.entry_points import split_list
     from h9s.cli.commands.volume.move import move_volume
 
     if not (storage_class or node):
         raise click.UsageError("name --class, --node or both")
+    stacks = split_list(",".join(hide_from))
+    if without_backups and not stacks:
+        raise click.UsageError("--without-backups needs --hide-from")
     spec = ClaimRestoreSpec(
-        claim_name=_claim_name(claim), move=True, node_name=node, storage_class_name=storage_class
+        claim_name=_claim_name(claim),
+        move=True,
+        node_name=node,
+        storage_class_name=storage_class,
+        hide_from=stacks,
+        without_backups=without_backups,
     )
     move_volume(session, spec, quiet=quiet)
 

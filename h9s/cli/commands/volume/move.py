@@ -12,6 +12,7 @@ from h9s.api.volumes import host_folders, snapshots
 from h9s.cli.commands.volume.snapshot_requests import carry_out
 from h9s.cli.errors import print_warning
 from h9s.cli.session import Session
+from h9s.client.cluster.releases import require_upgraded_servers
 from h9s.errors import NotFoundError
 from h9s.syntax.control_characters import printable
 
@@ -30,6 +31,8 @@ def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool) -> Non
     # The user has named a host folder. Use the claim that stands for it.
     if spec.claim_name.startswith("/"):
         spec.claim_name = host_folders.claim_name(host_folders.plain(spec.claim_name))
+    if spec.hide_from:
+        session.run(lambda client: require_upgraded_servers(client, "--hide-from"))
     request = ClaimRestore(metadata=ObjectMeta(generate_name="move-", namespace=session.namespace), spec=spec)
 
     def show(now: ClaimRestore) -> None:

@@ -8,9 +8,11 @@ from typing import Any
 
 import pytest
 
+from h9s._pb.core_pb2 import Namespace
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s.api.backups import backups
 from h9s.api.objects import from_any
 from h9s.api.revisions import REVISION_GAP
 from h9s.api.rules.snapshots import restore_errors
@@ -44,6 +46,8 @@ class Story:
         self.pod = pod_using("db", "data", node="n1")
         self.pod.metadata.owner_references.add(uid="owner", controller=True)
         self.pinned: set[str] = set()
+        #: Further fields of the state.
+        self.facts: dict[str, Any] = {}
         self.records: dict[str, ReplicatedVolume] = {}
         self.restore, self.snapshot = ClaimRestore(), new_snapshot()
 
@@ -55,7 +59,9 @@ class Story:
         )
         classes = {each.metadata.name: each for each in (local_path_class(), replicated_class())}
         further = (), [self.pod], {"logs": self.volume}, self.pinned
-        return RestoreState(self.restore, self.snapshot, around, classes, self.records, *further)
+        return RestoreState(
+            self.restore, self.snapshot, around, classes, self.records, *further, **self.facts
+        )
 
     def take_snapshot(self) -> None:
         self.snapshot = snapshots.with_phase(written(decide(new_snapshot(), self.state.around))[0], "Ready")
@@ -137,6 +143,41 @@ def test_only_the_volumes_that_follow_a_host_folder_confirm_its_adoption(volume,
         story.run(claim_name="host-srv-notes", move=True, storage_class_name=storage_class, node_name=node)
         assert story.restore.status.phase == "Succeeded", story.restore.status.message
         assert host_folders.confirms_adoption(story.volume, story.claim) == is_real
+
+
+def story_of_a_folder() -> Story:
+    story = Story()
+    story.claim.metadata.name = story.volume.spec.claim_ref.name = "host-srv-notes"
+    story.claim.metadata.annotations[host_folders.FOLDER] = "/srv/notes"
+    story.claim.spec.volume_name = story.volume.metadata.name = "host-of-the-claim"
+    return story
+
+
+HIDING = {"claim_name": "host-srv-notes", "move": True, "node_name": "n2", "hide_from": ["saver"]}
+
+
+@pytest.mark.parametrize(
+    ("facts", "annotations", "cause"),
+    [
+        ({"why_no_backups": "there is no target"}, {}, "since there is no target"),
+        ({}, {backups.INCLUDE: "false"}, "an annotation excludes it"),
+        ({"namespace": Namespace(metadata={"labels": {backups.EXCLUDED: "true"}})}, {}, "the label"),
+    ],
+)
+def test_hiding_a_folder_needs_backups_of_it_or_the_word_that_there_are_none(facts, annotations, cause):
+    story = story_of_a_folder()
+    story.facts = facts
+    story.claim.metadata.annotations.update(annotations)
+    assert story.run(**HIDING) == ["Failed"]
+    assert cause in story.restore.status.message
+    assert story.run(**HIDING, without_backups=True)[-1] == "Succeeded"
+    assert "has no backup" in story.restore.status.message
+    assert "take over" not in story.restore.status.message
+
+
+def test_only_a_host_folder_can_be_hidden(story: Story):
+    assert story.run(**HIDING | {"claim_name": "data"}) == ["Failed"]
+    assert "is no host folder" in story.restore.status.message
 
 
 def test_a_restore_fills_a_new_volume_before_it_stops_the_pods(story: Story):
