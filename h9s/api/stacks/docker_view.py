@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 from typing import TypeVar
 
 from google.protobuf import json_format
@@ -29,6 +30,8 @@ DESCRIPTION_KEY, RECORD_KEY = "description-v1.json", "record-v1.json"
 #: The size limit of a ServiceDescription, and that of a StackRecord.
 MAX_BYTES = 128 * 1024
 RECORD_SUFFIX = "-stack-options"
+
+_CADDY_LABEL = re.compile(r"caddy(_[0-9]+)?(\.|$)")
 
 Stored = TypeVar("Stored", ServiceDescription, StackProxy, StackRecord)
 
@@ -84,3 +87,15 @@ def hide_from_traefik(description: ServiceDescription) -> None:
 def is_for_traefik(label: str) -> bool:
     """Return whether a label with this name is Traefik's."""
     return label.lower().startswith("traefik.")
+
+
+def hide_from_caddy(description: ServiceDescription) -> None:
+    """Remove the labels of caddy-docker-proxy."""
+    for labels in (description.labels, description.service_labels):
+        for key in [each for each in labels if is_for_caddy(each)]:
+            del labels[key]
+
+
+def is_for_caddy(label: str) -> bool:
+    """Return whether a label with this name is for caddy-docker-proxy."""
+    return _CADDY_LABEL.match(label) is not None

@@ -131,10 +131,14 @@ def _service(view: View, workload: Deployment | DaemonSet | Job, container: Cont
     if secret is not None and secret.type == docker_view.DESCRIPTION_TYPE:
         text = secret.data.get(docker_view.DESCRIPTION_KEY, b"")
         description = docker_view.from_text(ServiceDescription, text)
+    if description.namespace != namespace:
+        is_restored_copy = bool(description.namespace)
+        description = _inferred(workload, container, named)
+        if is_restored_copy:
+            # Caddy would share the requests for the original's hosts between both.
+            docker_view.hide_from_caddy(description)
     service = DockerService(
-        description=description
-        if description.namespace == namespace
-        else _inferred(workload, container, named),
+        description=description,
         stack=_owner(workload)[0],
         image=container.image,
         # A headless Service has the cluster IP "None".

@@ -22,7 +22,7 @@ from h9s.compose.files import SOURCE
 from h9s.compose.project import FromVariable, Model
 from h9s.syntax import names
 
-PASSWORD_LABELS = re.compile(r"traefik\..*auth.*\.users", re.IGNORECASE)
+PASSWORD_LABELS = re.compile(r"traefik\..*auth.*\.users|caddy.*\.basic_?auth(_[0-9]+)?\..+", re.IGNORECASE)
 _ENCRYPTED = (
     "it gets text that sops has encrypted, which only a sync can decrypt: deploy it with `howbectl sync`, or "
     "decrypt the file first"

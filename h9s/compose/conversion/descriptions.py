@@ -1,4 +1,4 @@
-"""Describes services for the cluster's view of Docker, and prepares them for a Traefik that reads it.
+"""Describes services for the cluster's view of Docker, and prepares them for a proxy that reads it.
 
 The *view* is a read-only imitation of Docker's API that lists the services of all stacks.
 """
@@ -11,10 +11,14 @@ from h9s._pb.docker_view_pb2 import ServiceDescription
 from h9s.api.stacks import docker_view
 from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.networks import docker_name
+from h9s.compose.conversion.programs import has_caddy_labels
 from h9s.compose.conversion.proxies import proxy_networks
 from h9s.compose.conversion.traefik.host_labels import add_host_labels
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
 from h9s.compose.conversion.traefik.proxy import Proxy
+
+#: The view follows the cluster within a second, and Caddy loads a new configuration right after its event.
+_CADDY_LAG_SECONDS = 4
 
 
 def add_description(service: Service, host: Service) -> None:
@@ -73,7 +77,7 @@ def _docker_networks(stack: Stack, host: Service) -> list[str]:
 
 
 def outlast_proxies(service: Service) -> None:
-    """Delay the stop of a deleted pod until Traefik has stopped sending it requests.
+    """Delay the stop of a deleted pod until Traefik or Caddy has stopped sending it requests.
 
     There is no delay if the new pod cannot start before the old one has ended.
     """
@@ -81,15 +85,10 @@ def outlast_proxies(service: Service) -> None:
     # A pod that must be the only writer of its data, or has ports on its machine, must end before the new
     # one starts.
     blocks_successor = service.writes_alone or service.container.get("ports") or "hostNetwork" in service.pod
-    if not service.is_proxied or service.name in routing.proxy_services or blocks_successor:
+    is_proxy = service.name in (*routing.proxy_services, *routing.caddy_services)
+    seconds = _proxy_lag_seconds(service)
+    if is_proxy or blocks_successor or not seconds:
         return
-    # Traefik learns of labels under `deploy` by polling, which takes longer.
-    is_polled = any(map(docker_view.is_for_traefik, service.deploy.peek("labels") or ()))
-    seconds = max(
-        it.task_lag_seconds if is_polled else it.container_lag_seconds
-        # If no Traefik is known to run, the delays of one with default options count.
-        for it in routing.running or [Proxy().running()]
-    )
     if "preStop" in lifecycle:
         service.keys.note(
             "pre_stop",
@@ -98,3 +97,15 @@ def outlast_proxies(service: Service) -> None:
     else:
         lifecycle["preStop"] = {"sleep": {"seconds": seconds}}
         service.pod["terminationGracePeriodSeconds"] += seconds
+
+
+def _proxy_lag_seconds(service: Service) -> int:
+    """Return how long the service's proxies can take to notice that a pod ends, or 0 if it has none."""
+    lags = [_CADDY_LAG_SECONDS if has_caddy_labels(service.keys.peek_all()) else 0]
+    if service.is_proxied:
+        # Traefik learns of labels under `deploy` by polling, which takes longer.
+        is_polled = any(map(docker_view.is_for_traefik, service.deploy.peek("labels") or ()))
+        # If no Traefik is known to run, the delays of one with default options count.
+        traefiks = service.stack.routing.running or [Proxy().running()]
+        lags += (it.task_lag_seconds if is_polled else it.container_lag_seconds for it in traefiks)
+    return max(lags)

@@ -11,15 +11,22 @@ import re
 from h9s.api.stacks import docker_view
 from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.keys import Keys
+from h9s.compose.conversion.programs import is_caddy_proxy, program_of
 from h9s.compose.conversion.traefik.proxy import has_socket
 from h9s.compose.project import Model
 
-#: Names of images whose programs need no more than the view, or only forward requests to it.
-_LABEL_READERS = re.compile(r"traefik|prometheus|vmagent|victoria-metrics|(docker-)?socket-proxy")
+#: Names of images whose programs only forward requests to the socket.
+SOCKET_PROXIES = re.compile(r"(docker-)?socket-proxy")
+#: Programs that need no more than the view.
+_LABEL_READERS = re.compile(r"traefik|prometheus|vmagent|victoria-metrics|uptime-kuma")
 #: Programs that are there to read labels, but may ask for more, such as statistics.
 _DASHBOARDS = re.compile(r"glance|homepage|flame|autokuma|tinyauth")
 #: Programs that start containers of their own, for which any Docker will do.
-_RUNNERS = re.compile(r"(.*[-_])?runner(-docker)?|woodpecker-agent|jenkins")
+_RUNNERS = re.compile(r"(.*[-_])?runner(-docker)?|woodpecker-agent|jenkins|wings|all-in-one")
+#: Programs that collect the logs or statistics of containers, and do so on each machine.
+_COLLECTORS = re.compile(
+    r"cadvisor|netdata|beszel-agent|telegraf|glances|alloy|vector|(file|metric)beat|fluent-bit|crowdsec"
+)
 #: Programs that need more than either socket offers, and what does their work in h9s.
 _REPLACEMENTS = {
     r"watchtower|ouroboros|shepherd|diun|wud|whats-up-docker|cup": (
@@ -33,8 +40,11 @@ _REPLACEMENTS = {
     r"ofelia|swarm-cronjob": "a CronJob runs tasks on a schedule",
     r"sablier": "`howbectl scale` stops and starts services",
     r"docker-volume-backup": "`howbectl backup` saves volumes",
+    r"nginx-proxy|docker-gen|acme-companion|.*nginx-proxy-companion": (
+        "it finds no VIRTUAL_HOST with either socket: x-h9s-host gives a service a route and a certificate"
+    ),
 }
-_OF_THE_VIEW = (
+OF_THE_VIEW = (
     "the cluster's docker.sock only lists containers: it has no logs or statistics, and cannot change "
     "anything"
 )
@@ -43,10 +53,30 @@ _OF_ONE_MACHINE = (
 )
 
 
-def only_reads_labels(service: Model) -> bool:
+def only_reads_labels(name: str, service: Model) -> bool:
     """Return whether the service mounts the socket, and its image is known to read labels with it."""
-    program = _program(service.get("image"))
-    return has_socket(service) and any(each.fullmatch(program) for each in (_LABEL_READERS, _DASHBOARDS))
+    return has_socket(service) and is_served_by_view(name, service)
+
+
+def is_served_by_view(name: str, service: Model) -> bool:
+    """Return whether the service's program is known to do its work with the view."""
+    return _needs_only_view(name, service) or bool(_DASHBOARDS.fullmatch(program_of(service)))
+
+
+def needs_engine(program: str) -> bool:
+    """Return whether the program is known to work with a machine's Docker, but not with the view."""
+    return bool(_RUNNERS.fullmatch(program) or _COLLECTORS.fullmatch(program))
+
+
+def replacement_for(program: str) -> str:
+    """Return the advice on what does the program's work in h9s, or "" if there is none."""
+    return next((text for pattern, text in _REPLACEMENTS.items() if re.fullmatch(pattern, program)), "")
+
+
+def _needs_only_view(name: str, service: Model) -> bool:
+    program = program_of(service)
+    is_known = _LABEL_READERS.fullmatch(program) or SOCKET_PROXIES.fullmatch(program)
+    return bool(is_known) or is_caddy_proxy(name, service)
 
 
 def convert_socket(service: Service, entry: Keys, target: str) -> bool:
@@ -55,49 +85,45 @@ def convert_socket(service: Service, entry: Keys, target: str) -> bool:
     `entry` is the item of the service's `volumes` that mounts the socket, and `target` is its path in the
     container. The warnings have the key "", which stands for that item as a whole.
     """
-    is_reader = service.name in service.stack.routing.readers
-    program = _program(service.keys.peek("image"))
+    routing, model = service.stack.routing, service.keys.peek_all()
+    is_reader = service.name in routing.readers
+    program = program_of(model)
+    if target == "/tmp/docker.sock" and (not program or "nginx" in program):
+        # People build their own nginx-proxy, which expects the socket at this path.
+        program = "nginx-proxy"
     if is_reader:
         if service.annotations.setdefault(docker_view.DOCKER_SOCKET, target) != target:
             raise entry.error("", "a service can mount the cluster's docker.sock only once")
         service.pod["serviceAccountName"] = docker_view.account_name(service.stack.name)
-    if replacement := _replacement(program):
-        entry.lose("", f"{_OF_THE_VIEW if is_reader else _OF_ONE_MACHINE}; {replacement}")
-    elif is_reader and _RUNNERS.fullmatch(program):
-        entry.lose("", f"{_OF_THE_VIEW}; name only the other services in --docker-socket cluster=SERVICE,...")
+    if replacement := replacement_for(program):
+        entry.lose("", f"{OF_THE_VIEW if is_reader else _OF_ONE_MACHINE}; {replacement}")
+    elif is_reader and needs_engine(program):
+        entry.lose("", f"{OF_THE_VIEW}; name only the other services in --docker-socket cluster=SERVICE,...")
     elif not is_reader:
-        is_one_machine_enough = service.deploy.peek("mode") == "global" or _RUNNERS.fullmatch(program)
-        warn = entry.note if is_one_machine_enough else entry.lose
-        warn(
-            "",
-            f"{_OF_ONE_MACHINE}; a program that only reads labels sees all stacks with --docker-socket"
-            " cluster",
-        )
-    elif not _LABEL_READERS.fullmatch(program) and service.name not in service.stack.routing.proxy_services:
-        entry.note("", _OF_THE_VIEW)
+        _note_machine_socket(service, entry, program)
+    elif not _needs_only_view(service.name, model) and service.name not in routing.proxy_services:
+        entry.note("", OF_THE_VIEW)
     return is_reader
 
 
-def note_remote_engine(service: Service) -> None:
-    """Warn of a program that reaches Docker through another service or a folder, and needs more than the
-    machine's Docker or the view offers."""
+def _note_machine_socket(service: Service, entry: Keys, program: str) -> None:
+    """Warn that the machine's Docker shows less than it did. That is no loss if one machine is enough."""
+    advice = "a program that only reads labels sees all stacks with --docker-socket cluster"
+    if _COLLECTORS.fullmatch(program):
+        advice = "with deploy.mode: global, the service runs on every machine"
+    is_one_machine_enough = service.deploy.peek("mode") == "global" or _RUNNERS.fullmatch(program)
+    # The machine's Docker lists the containers of pods without their labels and networks.
+    needs_labels = is_caddy_proxy(service.name, service.keys.peek_all())
+    warn = entry.note if is_one_machine_enough and not needs_labels else entry.lose
+    warn("", f"{_OF_ONE_MACHINE}; {advice}")
+
+
+def note_socket_folder(service: Service) -> None:
+    """Warn of a program that gets the socket with its whole folder, and needs more than it offers."""
     keys = service.keys
-    given = [*(keys.peek("command") or ()), *(keys.peek("environment") or {}).values()]
-    program = _program(keys.peek("image"))
     folders = {str(each.get("source")).rstrip("/") for each in keys.peek("volumes") or ()}
-    if folders & {"/run", "/var/run"} and (replacement := _replacement(program)):
+    if folders & {"/run", "/var/run"} and (replacement := replacement_for(program_of(keys.peek_all()))):
         keys.lose("volumes", f"{_OF_ONE_MACHINE}; {replacement}")
-    # 2375 is the TCP port of Docker's API, which socket proxies offer.
-    if not any(":2375" in str(each) for each in given):
-        return
-    if replacement := _replacement(program):
-        keys.lose("image", f"it cannot manage the cluster's containers through Docker's API; {replacement}")
-    elif (
-        service.stack.routing.is_viewed
-        and not _LABEL_READERS.fullmatch(program)
-        and service.name not in service.stack.routing.own.names
-    ):
-        keys.note("image", f"if it reaches Docker through a socket proxy: {_OF_THE_VIEW}")
 
 
 def add_grant(stack: Stack, origin: Keys) -> None:
@@ -111,13 +137,3 @@ def add_grant(stack: Stack, origin: Keys) -> None:
     name = docker_view.binding_name(stack.namespace, stack.name)
     # The empty namespace replaces that of the stack, because this kind has none.
     stack.add(f"{group}/v1/ClusterRoleBinding", name, binding, origin, {"namespace": ""})
-
-
-def _program(image: str | None) -> str:
-    """Return the name of an image without its registry, path, tag and digest."""
-    return re.split("[:@]", (image or "").rpartition("/")[2])[0]
-
-
-def _replacement(program: str) -> str:
-    """Return the advice on what does the program's work in h9s, or "" if there is none."""
-    return next((text for pattern, text in _REPLACEMENTS.items() if re.fullmatch(pattern, program)), "")

@@ -55,6 +55,8 @@ class Deployed:
     mounts: Mapping[tuple[str, str], str] = field(default_factory=dict)
     #: The external secrets, configs and volumes that are known to exist, by their section and key.
     externals: Collection[tuple[str, str]] = ()
+    #: The short names of the images that `howbectl image load` has put on the nodes, if that is known.
+    loaded_images: Collection[str] = ()
     #: How the stack's Secrets are named. The default needs no cluster.
     secret_names: SecretNames = field(default_factory=SecretNames)
     #: The services that keep the values of variables in their pods' spec, instead of getting them from

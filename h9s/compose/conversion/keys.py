@@ -142,6 +142,10 @@ class Keys:
         """Return the value, without taking it."""
         return self._values.get(key)
 
+    def peek_all(self) -> Model:
+        """Return the whole mapping, without taking anything."""
+        return self._values
+
     def take(self, key: str, default: Any = None) -> Any:
         """Return the value, which now counts as converted."""
         self._taken.add(key)

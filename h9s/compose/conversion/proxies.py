@@ -26,8 +26,8 @@ from h9s.compose.project import Project
 def mark_proxies(services: Mapping[str, Service]) -> None:
     """Mark the services whose ports lead to a proxy.
 
-    Besides Traefik, any service that reads the cluster's view of Docker and publishes port 80 or 443
-    counts as a proxy.
+    Besides Traefik and Caddy, any service that reads the cluster's view of Docker and publishes port 80 or
+    443 counts as a proxy.
     """
     for name, service in services.items():
         routing, host = service.stack.routing, host_of(service, services)
@@ -36,7 +36,8 @@ def mark_proxies(services: Mapping[str, Service]) -> None:
         # A service "is proxied" if it has labels for a Traefik that runs.
         host.is_proxied |= service.is_proxied
         has_web_ports = any(each.get("published") in ("80", "443") for each in host.keys.peek("ports") or ())
-        host.has_proxy_ports |= name in routing.proxy_services or (name in routing.readers and has_web_ports)
+        is_known_proxy = name in (*routing.proxy_services, *routing.caddy_services)
+        host.has_proxy_ports |= is_known_proxy or (name in routing.readers and has_web_ports)
         host.has_traefik |= name in routing.proxy_services
         if host.keys.peek("network_mode") == "host" and routing.proxy_services == [name]:
             # The scheduler, and the check against the ports of the Ingress, see only declared ports.
@@ -99,7 +100,8 @@ def add_record(project: Project, stack: Stack, earlier: StackProxy) -> StackReco
 def note_routing(project: Project, stack: Stack, deployed: Deployed) -> None:
     """Warn of options without effect, and of labels that do not reach the Traefik that one would expect."""
     routing, surroundings = stack.routing, deployed.surroundings
-    if routing.options.docker_socket == "cluster" and not (routing.readers or routing.proxy_services):
+    has_readers = routing.readers or routing.proxy_services or routing.caddy_services
+    if routing.options.docker_socket == "cluster" and not has_readers:
         stack.top.note("", "--docker-socket has no effect: no service of this deploy mounts docker.sock")
     if not has_routes(project):
         return

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 from h9s._pb.docker_view_pb2 import FindProxiesResponse, StackOptions, StackProxy
 from h9s.api.stacks.stack_names import object_name
+from h9s.compose.conversion.programs import has_caddy_labels, is_caddy_proxy
 from h9s.compose.conversion.traefik.labels import labels_of, named
 from h9s.compose.conversion.traefik.middlewares import items
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy, has_socket
@@ -40,6 +41,8 @@ class Routing:
     is_viewed: bool
     #: The stack's networks that other stacks can join although the Compose file gives them no `name`.
     shared_networks: frozenset[str]
+    #: The stack's caddy-docker-proxy services that run on the view.
+    caddy_services: Sequence[str]
 
     @property
     def proxy_services(self) -> list[str]:
@@ -81,10 +84,22 @@ def choose_routing(project: Project, surroundings: FindProxiesResponse) -> Routi
     if is_undecided and any(each.runs for each in surroundings.proxies):
         options.routing = "proxy"
     by_proxy = own_runs or options.routing == "proxy"
-    is_viewed_by_others = surroundings.has_readers and not surroundings.confined
-    is_viewed = by_proxy or bool(readers) or is_viewed_by_others
-    shared = _shared_networks(project, items(options.shared_networks), own.names if own_runs else [])
-    return Routing(options, own, readers, by_proxy, surroundings.proxies, is_viewed, shared)
+    caddies = _caddy_services(project, readers) if wants_view else []
+    # Labels for Caddy are described even before it runs, so that the order of the deploys does not matter.
+    has_other_readers = surroundings.has_readers or any(map(has_caddy_labels, project.services.values()))
+    is_viewed = by_proxy or bool(readers or caddies) or (has_other_readers and not surroundings.confined)
+    proxies = [*(own.names if own_runs else []), *caddies]
+    shared = _shared_networks(project, items(options.shared_networks), proxies)
+    return Routing(options, own, readers, by_proxy, surroundings.proxies, is_viewed, shared, caddies)
+
+
+def _caddy_services(project: Project, readers: frozenset[str]) -> list[str]:
+    """Return the caddy-docker-proxy services that read the view, themselves or through a socket proxy."""
+    found = []
+    for name, service in project.services.items():
+        if is_caddy_proxy(name, service) and (name in readers or not has_socket(service)):
+            found.append(name)
+    return found
 
 
 def _check_options(options: StackOptions, own: Proxy, *, own_runs: bool, is_confined: bool) -> None:

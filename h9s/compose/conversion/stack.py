@@ -25,16 +25,20 @@ from h9s.compose.conversion.builds import build_of
 from h9s.compose.conversion.container import convert_container
 from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.descriptions import add_description, outlast_proxies
-from h9s.compose.conversion.docker_view_mounts import add_grant, note_remote_engine
+from h9s.compose.conversion.docker_view_mounts import add_grant, note_socket_folder
+from h9s.compose.conversion.exchange_folders import note_exchange_folders
 from h9s.compose.conversion.host_folder_claims import Deployed, Folder, Folders
 from h9s.compose.conversion.hosts import read_hosts
 from h9s.compose.conversion.keys import Keys
+from h9s.compose.conversion.local_images import note_local_images
 from h9s.compose.conversion.mounts import convert_mounts
 from h9s.compose.conversion.networks import convert_networking
+from h9s.compose.conversion.other_proxies import note_other_proxies
 from h9s.compose.conversion.placement import convert_placement
 from h9s.compose.conversion.proxies import add_record, mark_proxies, note_routing
 from h9s.compose.conversion.routing import choose_routing
 from h9s.compose.conversion.shared_network import host_of, join_pods
+from h9s.compose.conversion.socket_proxies import note_socket_proxies
 from h9s.compose.conversion.traefik.host_labels import route_by_proxy
 from h9s.compose.conversion.traefik.ingresses import add_ingresses
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
@@ -121,6 +125,10 @@ def convert(
     # With `by_proxy`, a running Traefik reads the labels. Otherwise their routers become Ingresses.
     routers = [] if routing.by_proxy else read_routers(project, context, hosts)
     services = _convert_services(project, context, images or {}, folders, deployed)
+    note_socket_proxies(project, services)
+    note_other_proxies(project, context, services, deployed.surroundings)
+    note_exchange_folders(project, services, folders)
+    note_local_images(project, services, images or {}, deployed.loaded_images)
     add_ingresses(routers, services)
     if routing.by_proxy:
         route_by_proxy(hosts, services)
@@ -219,7 +227,7 @@ def _service(service: Service, image: str | None, folders: Folders, borrowed: Bo
     workloads.convert_restart(service)
     convert_mounts(service, borrowed.of(service.name), folders)
     convert_placement(service)
-    note_remote_engine(service)
+    note_socket_folder(service)
     return service
 
 

@@ -119,7 +119,7 @@ def _reads_encrypted_variable(words: Sequence[str], service: Model, source: Decr
 
 
 def _reveal_passwords(service: Model, source: DecryptingSource) -> None:
-    """The conversion reads the users of Traefik's basic authentication, and puts them only into Secrets."""
+    """The conversion reads the users of a proxy's basic authentication, and puts them only into Secrets."""
     for labels in (service.get("labels", {}), service.get("deploy", {}).get("labels", {})):
         for key, value in labels.items():
             if value and PASSWORD_LABELS.fullmatch(key):

@@ -45,6 +45,7 @@ from h9s.stacks.deploying.existing import (
     read_claims,
     read_existing,
     read_externals,
+    read_loaded_images,
 )
 from h9s.stacks.deploying.namesakes import require_same_project
 from h9s.stacks.deploying.plan import DeployPlan
@@ -138,6 +139,7 @@ async def _begin(client: Client, request: DeployRequest, caller: Caller) -> _Att
     deployed = replace(
         deployed_of(stack, claims, existing.workloads, surroundings, externals),
         unmounts=request.unmount_volumes,
+        loaded_images=await read_loaded_images(client, request.project),
         secret_names=secret_names(existing, writer.before.last_number, last_names, restored_names),
     )
     return _Attempt(

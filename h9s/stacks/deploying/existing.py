@@ -11,6 +11,7 @@ from h9s._pb.cluster_pb2 import ResourceAccess
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.core_pb2 import Pod, PodTemplateSpec
 from h9s._pb.docker_view_pb2 import FindProxiesResponse
+from h9s._pb.images_pb2 import LoadedImage
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
 from h9s.api.stacks.stack_names import object_name
@@ -18,6 +19,7 @@ from h9s.api.stacks.stack_volumes import REPLACED
 from h9s.api.workloads.pod_templates import own_replica_sets
 from h9s.compose import Deployed, Project
 from h9s.compose.conversion.keys import Keys
+from h9s.compose.conversion.local_images import local_images
 from h9s.errors import ForbiddenError, NotFoundError
 from h9s.stacks.members import Stack, Workload, read_members, stack_of
 
@@ -123,6 +125,19 @@ async def read_externals(client: Client, stack: Stack, project: Project) -> set[
         return True
 
     return {(section, key) for section, key, given in externals_of(project) if await exists(section, given)}
+
+
+async def read_loaded_images(client: Client, project: Project) -> set[str]:
+    """Return the short names of the images that were loaded into the cluster, if the project needs any.
+
+    There are none for a user who may not list them.
+    """
+    if not local_images(project):
+        return set()
+    try:
+        return {each.spec.image for each in (await client.list(LoadedImage)).items}
+    except ForbiddenError:
+        return set()
 
 
 def deployed_of(

@@ -22,6 +22,7 @@ from h9s._pb.docker_view_pb2 import FindProxiesResponse, StackOptions
 from h9s._pb.services_pb2 import Service
 from h9s.compose import Conversion, Deployed, Project
 from h9s.compose.conversion.docker_view_mounts import only_reads_labels
+from h9s.compose.conversion.programs import is_caddy_proxy
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy, has_socket
 from h9s.compose.files import shown
 from h9s.errors import H9sError, InvalidError, UsageError
@@ -96,12 +97,18 @@ class Checked:
 class _SocketUse:
     """What the services of a stack want of Docker's socket."""
 
-    #: Whether one of them is a proxy. A proxy may also reach Docker without mounting the socket.
-    has_proxy: bool = False
+    #: Whether one of them is a Traefik, and whether one is a caddy-docker-proxy.
+    has_traefik: bool = False
+    has_caddy: bool = False
     #: The services that mount the socket.
     mounting: Sequence[str] = ()
     #: Those of them that only read labels, and so work with the cluster's view.
     readers: Sequence[str] = ()
+
+    @property
+    def has_proxy(self) -> bool:
+        """Whether one of them is a proxy. A proxy may also reach Docker without mounting the socket."""
+        return self.has_traefik or self.has_caddy
 
     @property
     def option(self) -> str:
@@ -143,8 +150,10 @@ def check_installation(found: Sequence[Found], circumstances: Circumstances | No
             cluster.deploy(stack, stack.found.project)
         except (InvalidError, UsageError) as error:
             _refuse(stack, error)
-            if socket_uses[stack].has_proxy:
+            if socket_uses[stack].has_traefik:
                 cluster.assume_proxy()
+            if socket_uses[stack].has_caddy:
+                cluster.assume_reader()
 
     _add_sharing_losses(stacks)
     _add_survival(stacks, circumstances)
@@ -201,8 +210,11 @@ def _choose_options(stack: Checked, joined_networks: set[str]) -> _SocketUse:
 def _socket_use(project: Project) -> _SocketUse:
     proxies = find_proxy(project, has_routers=False, is_assumed=True).names
     mounting = [name for name, service in project.services.items() if has_socket(service)]
-    readers = [name for name in mounting if name in proxies or only_reads_labels(project.services[name])]
-    return _SocketUse(has_proxy=bool(proxies), mounting=mounting, readers=readers)
+    readers = [
+        name for name in mounting if name in proxies or only_reads_labels(name, project.services[name])
+    ]
+    has_caddy = any(is_caddy_proxy(name, service) for name, service in project.services.items())
+    return _SocketUse(has_traefik=bool(proxies), has_caddy=has_caddy, mounting=mounting, readers=readers)
 
 
 class _Cluster:
@@ -217,6 +229,10 @@ class _Cluster:
     def assume_proxy(self) -> None:
         """Judge the later stacks as if a proxy that is refused had been fixed."""
         self._surroundings.proxies.append(Proxy().running())
+
+    def assume_reader(self) -> None:
+        """Judge the later stacks as if a reader of labels that is refused had been fixed."""
+        self._surroundings.has_readers = True
 
     def deploy(self, checked: Checked, project: Project) -> None:
         """Convert a stack, and put the results into `checked`. Raises InvalidError and UsageError."""
