@@ -48,6 +48,9 @@ ENDED = "Ended"
 #: then what differs from the image: `image,interval=5,timeout=2,start_period=60,retries=3`, in seconds.
 #: With `,restart=1`, an unhealthy container is restarted.
 HEALTH_CHECK = "h9s.io/health-check"
+#: On a pod: `true` gives it Docker's resolver at 127.0.0.11, and no variables for Services, such as
+#: `KUBERNETES_SERVICE_HOST`.
+LIKE_DOCKER = "h9s.io/like-docker"
 #: On a pod: `true` lets its Services reach it as soon as it runs, ready or not.
 REACH_UNREADY = "h9s.io/reach-unready"
 #: On a pod template: when a deploy last found that the name of its image means another image.
@@ -75,6 +78,8 @@ PLACEHOLDER_PORT = ("any", 65535)
 PROXIED_URLS = "h9s.io/proxied-urls"
 #: On a published Service: with `keep`, its pods see the address of each client, whichever node it calls.
 CLIENT_ADDRESS, KEEP = "h9s.io/client-address", "keep"
+#: On a Service with `client-address`: `true` forwards a client even if its address cannot be kept.
+CLIENT_ADDRESS_OPTIONAL = "h9s.io/client-address-optional"
 #: On a Service: further DNS names in its namespace, separated by commas.
 ALIASES = "h9s.io/aliases"
 MAX_ALIASES = 100
@@ -130,8 +135,20 @@ def has_all_ports(service: services_pb2.Service) -> bool:
 
 
 def keeps_client_address(service: services_pb2.Service) -> bool:
-    """Return whether the Service's pods must never see a node's address in place of a client's."""
+    """Return whether the Service's pods see the addresses of clients, wherever that is possible."""
     return service.metadata.annotations.get(CLIENT_ADDRESS) == KEEP
+
+
+def requires_client_address(service: services_pb2.Service) -> bool:
+    """Return whether the Service's pods must never see a node's address in place of a client's. Of a stack's
+    Services, only those of a proxy require that."""
+    is_optional = service.metadata.annotations.get(CLIENT_ADDRESS_OPTIONAL) == "true"
+    return keeps_client_address(service) and not is_optional
+
+
+def is_like_docker(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> bool:
+    """Return whether the pod asks for the surroundings that Docker gives a container."""
+    return pod.metadata.annotations.get(LIKE_DOCKER) == "true"
 
 
 def aliases(service: services_pb2.Service) -> list[str]:

@@ -64,3 +64,5 @@ class RunOptions:
     mounts: tuple[Mount, ...] = ()
     warnings: tuple[PodWarning, ...] = ()
     devices: ContainerDevices = field(default_factory=ContainerDevices)
+    #: See `ContainerConfig.resolver`.
+    resolver: str = ""

@@ -37,7 +37,7 @@ from h9s.kubelet.kernel import oom_scores
 from h9s.kubelet.kernel.cgroups import PodsCgroup
 from h9s.kubelet.kernel.counters import Interface
 from h9s.kubelet.kernel.directories import DiskUse
-from h9s.kubelet.network import pod_connections
+from h9s.kubelet.network import docker_resolver, pod_connections
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.runtime.configs import ContainerConfig, Login, SandboxConfig, Size
 from h9s.kubelet.runtime.interface import (
@@ -57,6 +57,7 @@ from h9s.kubelet.runtime.interface import (
 from h9s.kubelet.runtime.observed import ObservedPod, ObservedSandbox
 from h9s.kubelet.runtime.stats import ContainerStats
 from h9s.network.namespaces import namespace_of
+from h9s.network.nftables import NftablesError
 
 logger = logging.getLogger(__name__)
 
@@ -249,11 +250,26 @@ class DockerRuntime:
         name = labels.container_name(config.pod, config.name, config.attempt)
         try:
             await self._filler.fill(config)
+            if config.resolver and self._network is not None:
+                await self._forward_queries(config.sandbox_id, config.resolver)
             return await self._creator.create(name, body, config)
         except (RuntimeUnavailableError, GoneError):
             raise
         except RuntimeFailureError as error:
             raise CreateContainerError(error.message) from error
+
+    async def _forward_queries(self, sandbox_id: str, server: str) -> None:
+        """Make Docker's resolver answer in a sandbox. Raises GoneError and RuntimeFailureError."""
+        process_id = (await self._cache.get_or_inspect(sandbox_id)).process_id
+        # The number of a process that has ended may belong to another one by now.
+        if not await asyncio.to_thread(self._control_groups.is_of, sandbox_id, process_id):
+            raise GoneError(f"sandbox {sandbox_id} is not running")
+        try:
+            await asyncio.to_thread(docker_resolver.forward_queries, namespace_of(process_id), server)
+        except (NftablesError, OSError) as error:
+            raise RuntimeFailureError(
+                f"cannot set up {docker_resolver.ADDRESS} in the pod: {error}"
+            ) from error
 
     async def _limit_pod(self, uid: str, size: Size) -> str:
         """Give the pod its own cgroup, and return its name, or "" if the pod cannot have one."""

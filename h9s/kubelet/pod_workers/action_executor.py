@@ -356,7 +356,7 @@ class ActionExecutor:
             mounts=(*options.mounts, *self._messages.mounts(container, action.attempt)),
             domain=self._context.run_options.domain,
         )
-        config = replace(config, by_id=image.by_id)
+        config = replace(config, by_id=image.by_id, resolver=options.resolver)
         container_id = await self._context.runtime.create_container(config)
         for caveat in self._context.runtime.unsupported(
             self._sandbox_config(pod, action.sandbox.attempt), config

@@ -18,6 +18,7 @@ from typing import NoReturn, TypeVar
 from h9s._pb import config_pb2, core_pb2, volumes_pb2
 from h9s.api.access import token_volume
 from h9s.api.kinds import M
+from h9s.api.stacks.stack_labels import is_like_docker
 from h9s.api.volumes.host_folders import FOLDER_MISSING
 from h9s.api.workloads import pods
 from h9s.api.workloads.config_changes import CONFIG_CHANGE
@@ -166,6 +167,8 @@ class RunOptionsGenerator:
             mounts,
             environment.warnings + warnings,
             grant.devices,
+            # As in Docker, a container in the machine's network has no such resolver.
+            resolver=names.server if is_like_docker(pod) and not pod.spec.host_network else "",
         )
 
     async def pull_logins(self, pod: core_pb2.Pod) -> tuple[list[Login], list[PodWarning]]:
@@ -269,6 +272,8 @@ class RunOptionsGenerator:
                 await self.release(uid)
 
     async def _service_variables(self, pod: core_pb2.Pod) -> dict[str, str]:
+        if is_like_docker(pod):
+            return {}
         try:
             return service_variables(pod, await self._services.for_pod(pod))
         except H9sError as error:

@@ -176,6 +176,8 @@ class ContainerConfig:
     health_check: Mapping[str, int] | None = None
     #: The pod's host name.
     hostname: str = ""
+    #: The address of the name server that is to answer at Docker's 127.0.0.11, or "" for none.
+    resolver: str = ""
 
     @property
     def size(self) -> Size:

@@ -35,11 +35,11 @@ def run(*words: str, text: str | None = None) -> str:
 class Echo:
     """Says, on UDP and TCP, from which address it was asked."""
 
-    def __init__(self, namespace: Path) -> None:
+    def __init__(self, namespace: Path, address: str = "0.0.0.0", port: int = ECHO_PORT) -> None:
         self._sockets: list[socket.socket] = []
         for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
             one = run_inside(namespace, lambda: socket.socket(socket.AF_INET, kind))  # noqa: B023
-            one.bind(("0.0.0.0", ECHO_PORT))
+            one.bind((address, port))
             if kind == socket.SOCK_STREAM:
                 one.listen()
             self._sockets.append(one)

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from h9s._pb import config_pb2, core_pb2, meta_pb2, volumes_pb2
+from h9s._pb import config_pb2, core_pb2, meta_pb2, services_pb2, volumes_pb2
+from h9s.api.stacks.stack_labels import LIKE_DOCKER
 from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 
@@ -51,6 +52,23 @@ def test_it_finds_the_config_map_by_itself_after_a_while():
     world.objects.put(settings(colour="red"))
     world.settle_for(10)
     assert world.there.running
+    world.close()
+
+
+@pytest.mark.parametrize("is_like_docker", [False, True])
+def test_a_pod_that_is_like_docker_has_only_its_own_variables(is_like_docker):
+    container = core_pb2.Container(name="main", image="app:1")
+    container.env.add(name="KUBERNETES_OWN", value="1")
+    pod = assigned_pod(container)
+    pod.metadata.annotations[LIKE_DOCKER] = str(is_like_docker).lower()
+    api = services_pb2.Service(metadata=meta_pb2.ObjectMeta(name="kubernetes", namespace="default"))
+    api.spec.cluster_ip = "10.96.0.1"
+    api.spec.ports.add(port=443)
+    world = NodeWithPod(pod)
+    world.services.services.append(api)
+    world.settle()
+    names = {name for name, _ in world.runtime.configs[world.run_of().id].env}
+    assert names == {"KUBERNETES_OWN"} if is_like_docker else {"KUBERNETES_OWN", "KUBERNETES_PORT"} < names
     world.close()
 
 
