@@ -29,7 +29,7 @@ from h9s.api.objects import controller_of, object_name
 from h9s.api.patch.undo import new_from_old
 from h9s.api.rules.jobs import JOB_UID_LABELS
 from h9s.api.stacks import docker_view
-from h9s.api.stacks.stack_labels import ROUTING_LABEL
+from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, CLIENT_ADDRESS_OPTIONAL, ROUTING_LABEL
 from h9s.api.stacks.stack_volumes import is_helper, may_hold_data
 from h9s.api.volumes import host_folders, smb, storage
 from h9s.api.workloads import pods
@@ -383,6 +383,8 @@ def _unpublish(service: services_pb2.Service) -> None:
     spec.ClearField("load_balancer_class")
     spec.ClearField("load_balancer_source_ranges")
     spec.type = "ClusterIP"
+    for annotation in (CLIENT_ADDRESS, CLIENT_ADDRESS_OPTIONAL):
+        service.metadata.annotations.pop(annotation, None)
 
 
 def ties_of(new: ApiObject, spec: BackupRestoreSpec) -> Iterator[str]:

@@ -3,7 +3,8 @@ I/O.
 
 These are the endpoints on this machine, and the pods that the client tunnel leads to (see
 `nftables.client_chains`). Clients from outside are not forwarded to any other endpoint, because that
-would see a node's address, and its allow-list could mistake the client for one in the local network.
+would see a node's address, and its allow-list could mistake the client for one in the local network. If the
+Service only prefers to keep the addresses, such an endpoint makes it an ordinary Service instead.
 """
 
 from __future__ import annotations
@@ -13,10 +14,13 @@ from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
 
 from h9s._pb.core_pb2 import Node
+from h9s.api.cluster.components import forwards_in_userspace
 from h9s.api.network.cluster_network import WIREGUARD, connects_pods
 from h9s.api.nodes.node_addresses import SOURCE_ADDRESSES
 from h9s.proxy.endpoints import is_ipv4
 from h9s.proxy.service_rules import AddressKind, ClientPaths, EndpointAddress, EndpointGroup, ServiceRules
+
+_WHO_SEES_THEM = "on other machines, only pods of the cluster's pod network do, and not in the mode userspace"
 
 
 def paths_of(own_names: Collection[str], nodes: Iterable[Node], transport: str) -> ClientPaths:
@@ -38,7 +42,8 @@ def paths_of(own_names: Collection[str], nodes: Iterable[Node], transport: str) 
         end = ends.setdefault(name if transport == WIREGUARD else address, pods[1])
         if name in own_names:
             own = end
-        else:
+        elif not forwards_in_userspace(node):
+            # Only a proxy with nftables sets up its end.
             peers.append((pods, end))
     return ClientPaths(
         own_end=own,
@@ -59,7 +64,9 @@ def _sources(nodes: Iterable[Node]) -> frozenset[str]:
     return frozenset(filter(is_ipv4, found))
 
 
-def keeping_addresses(rules: ServiceRules, paths: ClientPaths, local: Collection[str]) -> ServiceRules:
+def keeping_addresses(
+    rules: ServiceRules, paths: ClientPaths, local: Collection[str], *, is_required: bool
+) -> ServiceRules:
     """Return the rules of a Service that keeps clients' addresses. `local` are its endpoints on this
     machine."""
 
@@ -76,11 +83,16 @@ def keeping_addresses(rules: ServiceRules, paths: ClientPaths, local: Collection
         left_out.update(
             endpoint.address for endpoint in set(each.external.endpoints) - set(reached.endpoints)
         )
-        frontends.append(replace(each, external=reached, keeps_client_address=True))
-    warning = ""
-    if left_out:
-        warning = (
-            f"clients from outside are not forwarded to {', '.join(sorted(left_out)[:5])}, which would not "
-            "see their addresses: on other machines, only pods of the cluster's pod network do"
+        frontends.append(
+            replace(
+                each, external=reached, keeps_client_address=True, may_hide_client_address=not is_required
+            )
         )
-    return replace(rules, frontends=tuple(frontends), client_warning=warning)
+    if not left_out:
+        return replace(rules, frontends=tuple(frontends))
+    listed = ", ".join(sorted(left_out)[:5])
+    if is_required:
+        warning = f"clients from outside are not forwarded to {listed}, which would not see their addresses"
+        return replace(rules, frontends=tuple(frontends), client_warning=f"{warning}: {_WHO_SEES_THEM}")
+    warning = f"pods see the node's address, because {listed} cannot see those of clients"
+    return replace(rules, client_warning=f"{warning}: {_WHO_SEES_THEM}")

@@ -73,8 +73,10 @@ class Frontend:
     #: Without an endpoint, drop packets instead of rejecting them, so that the client may try another
     #: machine.
     drops_without_endpoint: bool = False
-    #: Whether endpoints must see the address of a client that is neither a pod nor a node.
+    #: Whether endpoints are to see the address of a client that is neither a pod nor a node.
     keeps_client_address: bool = False
+    #: Whether a proxy that cannot keep that address forwards the client all the same.
+    may_hide_client_address: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +105,7 @@ class ServiceRules:
     #: the Service ("hairpin").
     local_addresses: frozenset[str] = frozenset()
     other_ports: OtherPorts | None = None
-    #: The warning that some clients are not forwarded because their addresses would be lost, or "".
+    #: The warning that some endpoints cannot see the addresses of clients, or "".
     client_warning: str = ""
 
     @property

@@ -15,7 +15,7 @@ from typing import TypeAlias
 
 from h9s._pb import core_pb2, network_pb2, services_pb2
 from h9s.api.network.services import accepts_external_traffic, service_of
-from h9s.api.stacks.stack_labels import has_all_ports, keeps_client_address
+from h9s.api.stacks.stack_labels import has_all_ports, keeps_client_address, requires_client_address
 from h9s.client.informer import key_of
 from h9s.proxy.client_paths import keeping_addresses, paths_of
 from h9s.proxy.endpoints import Candidate, candidates, choose, choose_local, is_ipv4
@@ -84,7 +84,9 @@ def rules_of(
         local_addresses=frozenset(local_addresses),
         other_ports=_other_ports(frontends) if has_all_ports(service) else None,
     )
-    return rules if paths is None else keeping_addresses(rules, paths, here)
+    if paths is None:
+        return rules
+    return keeping_addresses(rules, paths, here, is_required=requires_client_address(service))
 
 
 def _other_ports(frontends: Iterable[Frontend]) -> OtherPorts | None:

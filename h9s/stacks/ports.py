@@ -16,8 +16,10 @@ from collections.abc import Iterable, Sequence
 
 from h9s._pb.core_pb2 import Node
 from h9s._pb.services_pb2 import Service, ServicePort
+from h9s.api.cluster.components import forwards_in_userspace
 from h9s.api.ingress.ingress_ports import TURN_OFF_INGRESS, ingress_ports
 from h9s.api.network.services import uses_builtin_load_balancer
+from h9s.api.stacks.stack_labels import requires_client_address
 from h9s.placement.node_affinity import matches
 from h9s.stacks.members import Workload, service_of, stack_of
 from h9s.syntax import int_or_string
@@ -95,6 +97,26 @@ def _title(service: Service) -> str:
 def ingress_conflict(service: Service, nodes: Sequence[Node]) -> str:
     """Return a message about the first port that a Service shares with howbe-ingress, or ""."""
     return _conflict_with_ingress(service_of(service), claims(service), nodes)
+
+
+def hidden_client_addresses(service: Service, nodes: Sequence[Node]) -> str:
+    """Return a warning if some nodes cannot show a Service's pods the addresses of its clients, or ""."""
+    hiding = [node.metadata.name for node in nodes if forwards_in_userspace(node) and _faces_network(node)]
+    if not hiding:
+        return ""
+    cause = f"howbe-proxy works in the mode userspace on {', '.join(hiding)}"
+    if requires_client_address(service):
+        return f"{cause}, so clients of service {service_of(service)} are refused there"
+    return (
+        f"{cause}, so service {service_of(service)} sees the node's address instead of a client's there, and"
+        " an allow-list for private addresses lets everybody in"
+    )
+
+
+def _faces_network(node: Node) -> bool:
+    """Return whether other machines can call the node. They cannot in a cluster of `h9s up`."""
+    addresses = (each.address for each in node.status.addresses if each.type in ("InternalIP", "ExternalIP"))
+    return any(not address.startswith("127.") for address in addresses)
 
 
 def host_port_conflict(workload: Workload, nodes: Sequence[Node]) -> str:

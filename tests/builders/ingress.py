@@ -6,7 +6,7 @@ from h9s._pb import meta_pb2, networking_pb2
 from h9s._pb.services_pb2 import Service
 from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
 from h9s.api.manifests import codec
-from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
+from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, CLIENT_ADDRESS_OPTIONAL, KEEP
 
 AUTH = {"auth-type": "basic", "auth-secret": "users"}
 TRAEFIK, ALB = "traefik.ingress.kubernetes.io/", "alb.ingress.kubernetes.io/"
@@ -53,11 +53,13 @@ def site(values, *paths, name="site", **options):
     return ingress(name, rule("a.example", *paths), annotations=prefixed, **options)
 
 
-def proxy_service(port=443, *, protocol="TCP", keeps=KEEP, at=(), **spec):
+def proxy_service(port=443, *, protocol="TCP", keeps=KEEP, optional="", at=(), **spec):
     """Return the Service of a user's own reverse proxy, which is published at the addresses `at`."""
     made = Service()
     made.metadata.namespace, made.metadata.name = "default", "traefik"
     made.metadata.annotations[CLIENT_ADDRESS] = keeps
+    if optional:
+        made.metadata.annotations[CLIENT_ADDRESS_OPTIONAL] = optional
     made.spec.MergeFrom(type(made.spec)(**{"type": "LoadBalancer", **spec}))
     made.spec.ports.add(port=port, protocol=protocol)
     for address in at:

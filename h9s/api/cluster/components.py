@@ -3,6 +3,9 @@ controller managers."""
 
 from __future__ import annotations
 
+from h9s._pb.core_pb2 import Node
+from h9s.api import conditions
+
 #: The node condition that tells whether its howbelet reports.
 READY = "Ready"
 #: Its reason while the howbelet sends heartbeats.
@@ -47,3 +50,9 @@ COMPONENT_LABEL = "h9s.io/component"
 
 #: The label of the servers' Nodes. Its value is "true", as on k3s.
 CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
+
+
+def forwards_in_userspace(node: Node) -> bool:
+    """Return whether the node's proxy has reported that it works in the mode `userspace`."""
+    proxy = conditions.get(node.status.conditions, SERVICE_PROXY_READY)
+    return proxy is not None and proxy.reason == POLICIES_NOT_ENFORCED

@@ -12,7 +12,7 @@ from h9s.api import conditions
 from h9s.api.cluster.components import INGRESS_CONTROLLER_READY
 from h9s.api.network.services import load_balancer_address, uses_builtin_load_balancer
 from h9s.api.objects import key_of
-from h9s.api.stacks.stack_labels import keeps_client_address
+from h9s.api.stacks.stack_labels import requires_client_address
 
 WEB_PORTS = (80, 443)
 #: On Nodes: the ports of howbe-ingress, separated by commas; `none` if it is off, or leaves them to a proxy.
@@ -44,8 +44,8 @@ def taken_by_proxy(
 ) -> str:
     """Return a clause that names the proxy which publishes one of these ports at the nodes' addresses, or
     ""."""
-    # A deploy marks the published Services of a stack's proxy as keeping the client's address.
-    for service in sorted(filter(keeps_client_address, services), key=key_of):
+    # A deploy marks the published Services of a stack's proxy as requiring the client's address.
+    for service in sorted(filter(requires_client_address, services), key=key_of):
         pool_address = "" if network is None else load_balancer_address(service, network)
         is_at_nodes = not pool_address or any(
             each.ip != pool_address for each in service.status.load_balancer.ingress

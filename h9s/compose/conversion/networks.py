@@ -135,9 +135,11 @@ def _ports(service: Service, taken: _Published) -> tuple[list[Model], list[Model
         for number in checked(keys, "expose", port_range, span)[:_MAX_LISTED]:
             ports.targets.setdefault((number, protocol or "tcp"), _port(number, protocol or "tcp"))
             service.described_ports.append(DescribedPort(target=number, protocol=protocol or "tcp"))
-    metadata = (
-        {"annotations": {stack_labels.CLIENT_ADDRESS: stack_labels.KEEP}} if service.has_proxy_ports else None
-    )
+    # As in Docker, a container sees the addresses of its clients. Where a node cannot keep them, only a proxy
+    # goes without those clients, because it may protect other stacks by their addresses.
+    metadata = {"annotations": {stack_labels.CLIENT_ADDRESS: stack_labels.KEEP}}
+    if not service.has_proxy_ports:
+        metadata["annotations"][stack_labels.CLIENT_ADDRESS_OPTIONAL] = "true"
     if ports.everywhere:
         spec = {
             "type": "LoadBalancer",

@@ -104,7 +104,9 @@ class UserspaceBackend:
         """Update the claims of a Service. Returns the keys whose claims may have changed, in a dict that
         serves as an ordered set."""
         rules = self._rules[service]
-        if rules.keeps_client_address:
+        if any(each.may_hide_client_address for each in rules.frontends):
+            self._warn(service, "pods see the node's address: the mode userspace hides those of clients")
+        elif rules.keeps_client_address:
             self._warn(service, "clients from outside are refused: the mode userspace hides their addresses")
         if not rules.frontends:
             del self._rules[service]

@@ -69,7 +69,7 @@ class LoadBalancer:
     def _endpoint_group(self, client: str) -> EndpointGroup:
         """Return the endpoints that may serve the client: the frontend's `internal` ones for this machine and
         its pods, and its `external` ones for all others."""
-        keeps = self._frontend.keeps_client_address
+        keeps = self._frontend.keeps_client_address and not self._frontend.may_hide_client_address
         if self._frontend.internal == self._frontend.external and not keeps:
             return self._frontend.internal
         machine = self._machine

@@ -12,7 +12,7 @@ from h9s.api.ingress import ingress_classes
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.steps import Action
 from h9s.api.objects import object_name
-from h9s.api.stacks.stack_labels import is_proxy, keeps_client_address
+from h9s.api.stacks.stack_labels import is_proxy, requires_client_address
 from h9s.client.reporter import Reporter
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks import data, proxies
@@ -20,7 +20,13 @@ from h9s.stacks.deploying.existing import Existing
 from h9s.stacks.deploying.plan import DeployPlan
 from h9s.stacks.members import Stack, Workload
 from h9s.stacks.networks import unshared_networks
-from h9s.stacks.ports import claims, host_port_conflict, ingress_conflict, port_conflict
+from h9s.stacks.ports import (
+    claims,
+    hidden_client_addresses,
+    host_port_conflict,
+    ingress_conflict,
+    port_conflict,
+)
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -37,7 +43,7 @@ async def check_plan(
     for doubt in plan.ties.warnings:
         reporter.warn(doubt)
     await _check_ports(client, stack, plan, reporter)
-    await _check_web_ports(client, plan, reporter)
+    await _check_ports_on_nodes(client, plan, reporter)
     if any(isinstance(each, Ingress) for each in objects):
         await _check_ingresses(client, stack, reporter)
     for warning in (
@@ -76,9 +82,9 @@ async def _check_ports(client: Client, stack: Stack, plan: DeployPlan, reporter:
         raise RefusedError(conflict + advice)
 
 
-async def _check_web_ports(client: Client, plan: DeployPlan, reporter: Reporter) -> None:
+async def _check_ports_on_nodes(client: Client, plan: DeployPlan, reporter: Reporter) -> None:
     """Raise RefusedError if a proxy would publish a port of howbe-ingress. Other services get a warning,
-    because they still answer at nodes without it."""
+    because they still answer at nodes without it. Also warn of nodes that hide the clients' addresses."""
     services = _publishing_services(plan)
     written = (step.message for step in plan.steps if step.action in (Action.CREATE, Action.UPDATE))
     traefiks = [each for each in written if isinstance(each, Workload) and is_proxy(each.metadata)]
@@ -94,9 +100,11 @@ async def _check_web_ports(client: Client, plan: DeployPlan, reporter: Reporter)
             raise RefusedError(conflict)
     for service in services:
         if conflict := ingress_conflict(service, nodes):
-            if keeps_client_address(service):
+            if requires_client_address(service):
                 raise RefusedError(conflict)
             reporter.warn(conflict)
+        if warning := hidden_client_addresses(service, nodes):
+            reporter.warn(warning)
 
 
 async def _check_ingresses(client: Client, stack: Stack, reporter: Reporter) -> None:

@@ -434,6 +434,9 @@ def test_the_ports_of_the_web_have_one_owner(stacks):
     refusal = stacks.deploy("edge", traefik_stack(), CLUSTER, code=1).stderr
     assert "cannot publish port 80/tcp on door" in refusal
     assert "--no-ingress" in refusal
+    # Any other service answers at the remaining nodes.
+    other = stacks.deploy("blog", {"web": {"image": "blog:1", "ports": ["80:80"]}}, "--dry-run")
+    assert "cannot publish port 80/tcp on door" in other.stderr
     on_host = {"traefik": traefik_stack(ports=[])["traefik"] | {"network_mode": "host"}}
     for services in (traefik_stack(ports=["192.0.2.1:80:80"]), on_host):
         assert "port 80/tcp on door" in stacks.deploy("edge", services, CLUSTER, code=1).stderr

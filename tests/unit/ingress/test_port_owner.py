@@ -39,6 +39,7 @@ def test_the_ports_of_old_and_new_nodes(status, announced, ports):
         (proxy_service(8443), False),
         (proxy_service(protocol="UDP"), False),
         (proxy_service(keeps=""), False),
+        (proxy_service(optional="true"), False),
         (proxy_service(type="ClusterIP"), False),
         (proxy_service(load_balancer_class="example.com/other"), False),
     ],

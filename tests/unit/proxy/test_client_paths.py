@@ -4,7 +4,8 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
+from h9s.api.cluster.components import POLICIES_NOT_ENFORCED, SERVICE_PROXY_READY
+from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, CLIENT_ADDRESS_OPTIONAL, KEEP
 from h9s.kubelet.network.nftables_rules import TUNNEL_MARK
 from h9s.proxy.client_paths import paths_of
 from h9s.proxy.nftables.client_chains import MARK_MASK, mark_of
@@ -42,6 +43,25 @@ def test_clients_get_only_endpoints_that_see_their_addresses():
     machine = state.take_changes().machine
     assert machine is not None
     assert machine.client_paths is None
+
+
+def test_a_service_that_may_do_without_the_addresses_loses_no_endpoint():
+    state, web = ProxyState(["n1"]), service(type="NodePort")
+    web.metadata.annotations.update({CLIENT_ADDRESS: KEEP, CLIENT_ADDRESS_OPTIONAL: "true"})
+    state.service_changed(None, web)
+    state.slice_changed(None, endpoint_slice(endpoint("10.244.2.5", "n2")))
+    state.node_changed(None, networked_node(1))
+    state.node_changed(None, other := networked_node(2))
+    (rules,) = state.take_changes().services.values()
+    assert (rules.keeps_client_address, rules.client_warning) == (True, "")
+
+    # A proxy in userspace has no end of the tunnel.
+    other.status.conditions.add(type=SERVICE_PROXY_READY, status="True", reason=POLICIES_NOT_ENFORCED)
+    state.node_changed(None, other)
+    (rules,) = state.take_changes().services.values()
+    assert not rules.keeps_client_address
+    assert all(each.external.endpoints for each in rules.frontends)
+    assert "pods see the node's address, because 10.244.2.5 cannot" in rules.client_warning
 
 
 @pytest.mark.parametrize(("transport", "end"), [("direct", "10.244.2.1"), ("wireguard", "10.244.3.1")])

@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack, closing, suppress
 import pytest
 
 from h9s._pb import core_pb2, network_pb2
-from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
+from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, CLIENT_ADDRESS_OPTIONAL, KEEP
 from h9s.network import wireguard
 from h9s.network.namespaces import run_inside
 from h9s.proxy.local_ports import LocalPortFilter
@@ -77,7 +77,7 @@ class Site:
     def __init__(self, client, router, nodes, proxies):
         self.client, self.router, self.nodes, self.proxies = client, router, nodes, proxies
 
-    def publish(self, node, address, *, keep=True, **spec):
+    def publish(self, node, address, *, keep=True, optional=False, **spec):
         """Publish the pod with this address."""
         published = service(type="LoadBalancer", **spec)
         endpoints = endpoint_slice(endpoint(address, node.name))
@@ -92,6 +92,7 @@ class Site:
         network = network_pb2.ClusterNetwork(spec=network_pb2.ClusterNetworkSpec(transport=node.transport))
         network.spec.pod_cidr, network.spec.service_cidr = str(RANGES.pods), str(RANGES.services)
         published.metadata.annotations[CLIENT_ADDRESS] = KEEP if keep else ""
+        published.metadata.annotations[CLIENT_ADDRESS_OPTIONAL] = str(optional).lower()
         for proxy in self.proxies:
             proxy.state.network_changed(None, network)
             for each in self.nodes:
@@ -184,6 +185,18 @@ async def test_a_pod_on_any_node_sees_the_client_at_every_address(site):
                     for number, insider in enumerate(insiders):
                         assert insider.ask(*place, kind=kind), (node.name, place, kind, number)
             await exchange_much(site.client, pod, address)
+    assert not any(proxy.warnings for proxy in site.proxies)
+
+
+async def test_a_port_of_a_stack_shows_the_client_and_answers_its_own_pod_and_the_nodes(site):
+    pod, pod_address = await site.nodes[1].connect()
+    neighbour, _ = await site.nodes[0].connect()
+    site.publish(site.nodes[1], pod_address, optional=True)
+    for address in ADDRESSES:
+        for kind in (TCP, UDP):
+            assert site.client.ask(address, 80, kind=kind) == CLIENT, (address, kind)
+            for insider in (pod, neighbour, *(node.host for node in site.nodes)):
+                assert insider.ask(address, 80, kind=kind), (address, kind)
     assert not any(proxy.warnings for proxy in site.proxies)
 
 

@@ -47,6 +47,12 @@ async def test_a_client_whose_address_must_be_kept_gets_no_target():
 
 
 @virtual
+async def test_a_client_whose_address_may_be_hidden_is_forwarded():
+    made = load_balancer(replace(frontend(A), keeps_client_address=True, may_hide_client_address=True))
+    assert made.endpoints_for("203.0.113.7") == [A]
+
+
+@virtual
 async def test_all_targets_are_chosen_equally_often():
     made = load_balancer(frontend(A, B, C))
     orders = [made.endpoints_for("10.0.0.1") for _ in range(300)]
