@@ -489,10 +489,12 @@ class StackOptions(_message.Message):
     ROUTING_FIELD_NUMBER: _builtins.int
     SHARED_NETWORKS_FIELD_NUMBER: _builtins.int
     HARMLESS_MIDDLEWARES_FIELD_NUMBER: _builtins.int
+    COPIED_FILES_FIELD_NUMBER: _builtins.int
     docker_socket: _builtins.str
     routing: _builtins.str
     shared_networks: _builtins.str
     harmless_middlewares: _builtins.str
+    copied_files: _builtins.str
     def __init__(
         self,
         *,
@@ -500,11 +502,14 @@ class StackOptions(_message.Message):
         routing: _builtins.str | None = ...,
         shared_networks: _builtins.str | None = ...,
         harmless_middlewares: _builtins.str | None = ...,
+        copied_files: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_docker_socket", b"_docker_socket", "_harmless_middlewares", b"_harmless_middlewares", "_routing", b"_routing", "_shared_networks", b"_shared_networks", "docker_socket", b"docker_socket", "harmless_middlewares", b"harmless_middlewares", "routing", b"routing", "shared_networks", b"shared_networks"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_copied_files", b"_copied_files", "_docker_socket", b"_docker_socket", "_harmless_middlewares", b"_harmless_middlewares", "_routing", b"_routing", "_shared_networks", b"_shared_networks", "copied_files", b"copied_files", "docker_socket", b"docker_socket", "harmless_middlewares", b"harmless_middlewares", "routing", b"routing", "shared_networks", b"shared_networks"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_docker_socket", b"_docker_socket", "_harmless_middlewares", b"_harmless_middlewares", "_routing", b"_routing", "_shared_networks", b"_shared_networks", "docker_socket", b"docker_socket", "harmless_middlewares", b"harmless_middlewares", "routing", b"routing", "shared_networks", b"shared_networks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_copied_files", b"_copied_files", "_docker_socket", b"_docker_socket", "_harmless_middlewares", b"_harmless_middlewares", "_routing", b"_routing", "_shared_networks", b"_shared_networks", "copied_files", b"copied_files", "docker_socket", b"docker_socket", "harmless_middlewares", b"harmless_middlewares", "routing", b"routing", "shared_networks", b"shared_networks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__copied_files: _TypeAlias = _typing.Literal["copied_files"]  # noqa: Y015
+    _WhichOneofArgType__copied_files: _TypeAlias = _typing.Literal["_copied_files", b"_copied_files"]  # noqa: Y015
     _WhichOneofReturnType__docker_socket: _TypeAlias = _typing.Literal["docker_socket"]  # noqa: Y015
     _WhichOneofArgType__docker_socket: _TypeAlias = _typing.Literal["_docker_socket", b"_docker_socket"]  # noqa: Y015
     _WhichOneofReturnType__harmless_middlewares: _TypeAlias = _typing.Literal["harmless_middlewares"]  # noqa: Y015
@@ -513,6 +518,8 @@ class StackOptions(_message.Message):
     _WhichOneofArgType__routing: _TypeAlias = _typing.Literal["_routing", b"_routing"]  # noqa: Y015
     _WhichOneofReturnType__shared_networks: _TypeAlias = _typing.Literal["shared_networks"]  # noqa: Y015
     _WhichOneofArgType__shared_networks: _TypeAlias = _typing.Literal["_shared_networks", b"_shared_networks"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__copied_files) -> _WhichOneofReturnType__copied_files | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__docker_socket) -> _WhichOneofReturnType__docker_socket | None: ...
     @_typing.overload

@@ -19,7 +19,7 @@ from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.stacks import docker_view
 from h9s.api.stacks.stack_labels import STACK_LABEL
-from h9s.client.cluster.releases import require_supported_server
+from h9s.client.cluster.releases import require_supported_server, require_upgraded_servers
 from h9s.compose.conversion.traefik.proxy import Proxy
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks.members import (
@@ -56,6 +56,9 @@ async def read_surroundings(client: Client, stack: Stack, given: StackOptions) -
     Raises ForbiddenError, and RefusedError if the server is too old or a remembered option lacks its right.
     """
     await require_supported_server(client)
+    if given.copied_files:
+        # An older server would forget the option, and the next deploy would mount the node's file again.
+        await require_upgraded_servers(client, "--copy-files")
     with advising_own_namespace(client, stack):
         surroundings = await client.find_proxies(stack.namespace, stack.name)
     surroundings.options.MergeFrom(given)

@@ -213,6 +213,7 @@ def _versions(old: RevisionService, new: RevisionService) -> tuple[str, str]:
 
 def _option_lines(options: StackOptions) -> list[str]:
     flags = {
+        "--copy-files": options.copied_files,
         "--docker-socket": options.docker_socket,
         "--harmless-middlewares": options.harmless_middlewares,
         "--routing": options.routing,

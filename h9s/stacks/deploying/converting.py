@@ -8,8 +8,10 @@ from dataclasses import dataclass, replace
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.stack_history_pb2 import RevisionContent
 from h9s.api.objects import object_name
+from h9s.api.volumes import host_folders
 from h9s.api.workloads import pods
 from h9s.compose import Conversion, Deployed, Project, convert, files
+from h9s.compose.conversion.copied_files import copied_paths, with_copied_files
 from h9s.compose.conversion.secret_names import SecretNames, content_key, highest_number
 from h9s.compose.stored.capture import capture
 from h9s.errors import InvalidError
@@ -42,9 +44,15 @@ def convert_stack(
     was read from, unless that is this machine.
     """
     source = source or files.Source()
+    copied = copied_paths(deployed.surroundings.options)
+    # A service otherwise keeps a path of its machine as it was deployed, but these are asked to travel.
+    deployed = replace(
+        deployed, host_paths={path for path in deployed.host_paths if host_folders.plain(path) not in copied}
+    )
     with files.using(source):
         try:
             with files.recording() as files_read:
+                project = with_copied_files(project, copied)
                 conversion = convert(
                     project, stack=stack.name, namespace=stack.namespace, images=images, deployed=deployed
                 )

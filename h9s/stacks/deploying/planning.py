@@ -15,6 +15,7 @@ from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.objects import object_name
 from h9s.api.stacks.docker_view import DESCRIPTION_TYPE
 from h9s.api.stacks.stack_history import Change
+from h9s.compose.conversion.copied_files import copied_paths
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks import data, proxies
@@ -59,6 +60,7 @@ async def make_plan(
     in_use = existing.pods_in_use()
     folders = HostFolders(stack, manifests, members, in_use, staying)
     ties = await folders.tie(client, may_lose=request.unmount_volumes)
+    ties.steps += await folders.untie(client, copied_paths(wanted.converted.conversion.record.options))
 
     changed = {each.name for each in before.gap if each.change is Change.CHANGED}
     present = Present(

@@ -19,6 +19,7 @@ from h9s._pb.core_pb2 import Pod
 from h9s._pb.host_folders_pb2 import FindFoldersResponse
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
+from h9s.api.managed_fields.steps import Step
 from h9s.api.volumes import host_folders, storage
 from h9s.api.volumes.untied_host_folders import has_one_pod
 from h9s.errors import AdmissionError, ForbiddenError
@@ -90,6 +91,15 @@ class HostFolders:
                 raise
             return self._keep_ties(claims, f"you may not look for it ({error.message})")
         return self._plan(pods, claims, found, may_lose=may_lose)
+
+    async def untie(self, client: Client, copied_files: Collection[str]) -> list[Step]:
+        """Return the steps that delete the claims of files which travel with the stack from now on."""
+        # A service that the deploy leaves alone may still mount such a file from its machine.
+        unmounted = set(copied_files).difference(*map(paths_of, self._workloads.resulting.values()))
+        if not unmounted:
+            return []
+        ties = filter(host_folders.is_tie, (await self._read_claims(client)).own)
+        return [deletion_step(claim) for claim in ties if host_folders.folder_of(claim) in unmounted]
 
     async def _read_claims(self, client: Client) -> _Claims:
         listing = await client.list(PersistentVolumeClaim, self._stack.namespace)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 
 import pytest
@@ -234,3 +235,39 @@ def test_a_manifest_with_an_untied_folder_gets_a_warning(howbectl, manifest, is_
     done = howbectl("apply --dry-run=server -f -", stdin=manifest)
     assert done.exit_code == 0, done.stderr
     assert ("each machine has its own" in done.stderr) == is_warned
+
+
+def test_a_copied_file_unties_its_service_and_stays_with_the_revisions(howbectl, run, tmp_path):
+    file = tmp_path / "app.conf"
+    file.write_text("monday")
+    text = f"services: {{notes: {{image: a, volumes: ['{file}:/app.conf:ro']}}}}"
+    deploy = "stack deploy -d -c - travels"
+
+    def content():
+        (volume,) = new_pod(run, "travels")["volumes"]
+        secret = json.loads(run(f"get -n travels secret/{volume['secret']['secretName']} -o json"))
+        return base64.b64decode(secret["data"]["file-0"])
+
+    run(deploy, stdin=text.replace(":ro", ""))
+    run(deploy + " --unmount-volumes", stdin=text)
+    assert run("get pvc -n travels -o name")
+    assert "hostPath" not in run(f"stack deploy --print -c - travels --copy-files {file}", stdin=text)
+    run(f"{deploy} --copy-files {file}", stdin=text)
+    assert content() == b"monday"
+    claims = json.loads(run("get pvc -n travels -o json"))["items"]
+    assert all("deletionTimestamp" in each["metadata"] for each in claims)
+
+    file.write_text("tuesday")
+    run(deploy, stdin=text)
+    assert content() == b"tuesday"
+    assert f'"copiedFiles": "{file}"' in run("stack history travels -o json")
+
+    file.unlink()
+    assert "does not exist" in howbectl(deploy, stdin=text).stderr
+    run("stack redeploy -d travels")
+    assert content() == b"tuesday"
+    run("stack rollback -d --to 3 travels")
+    assert content() == b"monday"
+
+    run(deploy, "--copy-files=", stdin=text)
+    assert new_pod(run, "travels")["volumes"][0]["hostPath"]["path"] == str(file)

@@ -106,6 +106,15 @@ if TYPE_CHECKING:
     ),
 )
 @click.option(
+    "--copy-files",
+    metavar="PATH,...",
+    multiple=True,
+    help=(
+        "Copy these files, which services mount read-only by their absolute paths, from this machine into the"
+        " stack. They then tie no service to a machine."
+    ),
+)
+@click.option(
     "--print",
     "only_print",
     is_flag=True,
@@ -149,6 +158,7 @@ def deploy_command(
     routing: str | None = None,
     share_networks: tuple[str, ...] = (),
     harmless_middlewares: str | None = None,
+    copy_files: tuple[str, ...] = (),
     keep_variables: bool = False,
     rehearse: bool = False,
     rehearse_only: bool = False,
@@ -159,7 +169,7 @@ def deploy_command(
     and variables as a new revision: see `howbectl stack history`.
 
     Without STACK, the name is the file's `name`, or that of its folder. The stack remembers --docker-socket,
-    --routing, --share-networks and --harmless-middlewares until you give them again.
+    --routing, --share-networks, --harmless-middlewares and --copy-files until you give them again.
 
     A deploy can only detect that a tag points to a new image if you may create pods. With --pull or
     `pull_policy: always`, the nodes pull the image even in a dry run. Port conflicts with other namespaces
@@ -196,6 +206,7 @@ def deploy_command(
         routing=routing,
         shared_networks=",".join(share_networks) if share_networks else None,
         harmless_middlewares=harmless_middlewares,
+        copied_files=",".join(copy_files) if copy_files else None,
     )
     if only_print:
         _print_manifests(project, stack, builds, options, with_namespace=not session.explicit_namespace)
