@@ -1,1 +1,2 @@
-"""Files that several programs write: durable replacement, YAML settings, rotated logs, state snapshots."""
+"""Files that several programs write: durable replacement, YAML settings, rotated logs, state snapshots, and
+staging copies of folders."""

@@ -83,7 +83,7 @@ class Transfer:
         cure = f"`howbectl volume push --replace -n {self.namespace} {self.claim} {shlex.quote(shown)}`"
         total, entries, fingerprint = await asyncio.to_thread(_survey, path, holes)
         async with self.pod() as remote:
-            await self._make_room(total, entries)
+            await self.make_room(total, entries)
             with self._progress(f"pushing {shown} to {self.claim}", total) as count:
                 feed = packing(lambda archive: _add(archive, path, holes, self.reporter), count)
                 if replace:
@@ -156,7 +156,7 @@ class Transfer:
         for other in await helpers_of(self.client, self.namespace, [self.claim]):
             self.reporter.warn(f"an earlier transfer of {self.claim} is being stopped")
             await self._delete(other)
-        pod = await self.client.create(self._manifest(name, sub_path))
+        pod = await self.client.create(self.manifest(name, sub_path))
         try:
             pod = await wait_for_pod(self.client, pod, pods.is_ready, timeout=self.timeout)
             yield RemoteContainer(self.client, self.namespace, pod.metadata.name, _NAME)
@@ -167,8 +167,9 @@ class Transfer:
         finally:
             await self._delete(pod)
 
-    async def _make_room(self, total: int, entries: int) -> None:
-        """Grow a replicated volume ahead of a push, which could fill it faster than it grows by itself."""
+    async def make_room(self, total: int, entries: int) -> None:
+        """Grow a replicated volume ahead of a copy of this many bytes and files, which could fill it faster
+        than it grows by itself. A pod must have the claim mounted."""
         claim = await self.client.get(PersistentVolumeClaim, self.claim, self.namespace)
         if conditions.get(claim.status.conditions, replication.CONDITION) is None:
             return
@@ -220,7 +221,8 @@ class Transfer:
         with suppress(NotFoundError):
             await self.client.delete(Pod, pod.metadata.name, self.namespace, grace_period_seconds=0)
 
-    def _manifest(self, name: str, sub_path: str) -> Pod:
+    def manifest(self, name: str = _NAME, sub_path: str = "") -> Pod:
+        """Return the helper pod that `pod` creates."""
         pod = Pod(spec=self.placement)
         pod.metadata.generate_name, pod.metadata.namespace = "transfer-", self.namespace
         pod.metadata.annotations[stack_volumes.TRANSFER] = stack_volumes.HELPER

@@ -188,7 +188,7 @@ OWN_PROGRAM_STARTS = {
     "kubelet/volume_snapshots/claim_users.py": "the guard outlives its parent",
     "kubelet/volume_snapshots/thaw_timer.py": "runs alone in a bare interpreter",
     "restic/dead_mans_switch.py": "runs alone in a bare interpreter",
-    "kubelet/volume_snapshots/staging.py": "a small program that starts for each volume",
+    "files/staging.py": "a small program that starts for each volume",
     "git_commit.py": "setup.py loads it, and it is in the lowest layer",
     "programs/worker_processes.py": "keeps a pool of workers",
     "machine_parts/images/debian.py": "reads a stream without an event loop",

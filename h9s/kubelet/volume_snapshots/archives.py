@@ -10,37 +10,27 @@ from __future__ import annotations
 import asyncio
 import errno
 import hashlib
-import math
 import os
 import re
 import shutil
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing, closing, suppress
+from contextlib import aclosing, closing
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
 
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.concurrency.threads import in_thread
 from h9s.errors import DiskFullError, RefusedError, UnsupportedError
-from h9s.kubelet.volume_snapshots.staging import LONGEST_PATH_BYTES
+from h9s.files.disk_space import reserve
+from h9s.files.staging import LONGEST_PATH_BYTES
 from h9s.programs.runner import running
 
 #: ACLs are extended attributes too, and as such keep their numeric ids. Labels of SELinux belong to a node.
 _FAITHFUL = ("--numeric-owner", "--xattrs", "--xattrs-include=*", "--xattrs-exclude=security.selinux")
-#: Work stops before less than this share of the disk is free, so that pods and an apiserver on the same disk
-#: can still write.
-_RESERVED_SHARE = 0.1
-#: On a large disk, this much is enough.
-_MOST_RESERVED_BYTES = 2**30
 _SPACE_CHECK_SECONDS = 0.02
 _PIECE_BYTES = 2**20
 #: How tar's listing writes one byte that is not printable.
 _ESCAPE = re.compile(rb"\\([0-7]{3}|.)")
-
-
-def reserve(disk_bytes: int) -> int:
-    """Return how much stays free on a disk of this size."""
-    return min(int(disk_bytes * _RESERVED_SHARE), _MOST_RESERVED_BYTES)
 
 
 def require_space(directory: Path, size_bytes: int = 0) -> None:
@@ -88,25 +78,6 @@ def _check_index(index: Path) -> int:
                 start = line[:40].decode(errors="replace")
                 raise RefusedError(f"the path {start}... is longer than {LONGEST_PATH_BYTES} bytes")
     return count
-
-
-def measure(directory: Path, most_bytes: float = math.inf, most_files: float = math.inf) -> tuple[int, int]:
-    """Return the bytes and the number of the files in a directory that is in use. The counting ends as soon
-    as one of the two exceeds its limit. The call blocks, and raises OSError."""
-    size, count, waiting = 0, 0, [str(directory)]
-    while waiting:
-        with suppress(FileNotFoundError, NotADirectoryError), os.scandir(waiting.pop()) as entries:
-            for entry in entries:
-                with suppress(FileNotFoundError):
-                    status = entry.stat(follow_symlinks=False)
-                    # A file with several hard links counts with an equal share for each of them.
-                    size += status.st_blocks * 512 // max(status.st_nlink, 1)
-                    count += 1
-                    if entry.is_dir(follow_symlinks=False):
-                        waiting.append(entry.path)
-                if size > most_bytes or count > most_files:
-                    return size, count
-    return size, count
 
 
 async def unpack(archive: Path, directory: Path, keeps_reserve: bool = True) -> None:

@@ -26,9 +26,9 @@ from h9s.api.volumes import replication
 from h9s.concurrency.threads import in_thread
 from h9s.concurrency.time_limit import is_set_within, time_limit
 from h9s.errors import DiskFullError, RefusedError
+from h9s.files import disk_space, staging
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.settings.eviction import Signal
-from h9s.kubelet.volume_snapshots import archives, staging
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.claim_users import FreezeLimitError as FreezeLimitError
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
@@ -303,7 +303,7 @@ class Captures:
         inodes = max(
             self._policy.threshold(each, disk.f_files) for each in (Signal.NODE_INODES, Signal.IMAGE_INODES)
         )
-        return staging.Reserve(max(int(space * _HEADROOM), archives.reserve(size)), int(inodes * _HEADROOM))
+        return staging.Reserve(max(int(space * _HEADROOM), disk_space.reserve(size)), int(inodes * _HEADROOM))
 
     # -- removing staging copies
 

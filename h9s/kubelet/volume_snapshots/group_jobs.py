@@ -42,6 +42,7 @@ from h9s.client.retry import is_retriable
 from h9s.concurrency.threads import in_thread
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import ConflictError, DiskFullError, H9sError, NotFoundError, RefusedError
+from h9s.files import disk_space
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.kernel.remove_tree import remove_tree
 from h9s.kubelet.pods.claim_holds import ClaimKey
@@ -178,7 +179,7 @@ class GroupJobs:
         and not only after the update has begun."""
         volume = await self._jobs.volume(snapshot, snapshot.status.volume_name)
         async with self._jobs.opened(volume) as folder:
-            size_bytes, files = await in_thread(archives.measure, folder, most_bytes, most_files)
+            size_bytes, files = await in_thread(disk_space.measure, folder, most_bytes, most_files)
         if size_bytes > most_bytes:
             raise _NotCheapError(f"it has more than {format_bytes(int(most_bytes))}")
         if files > most_files:

@@ -24,6 +24,7 @@ from h9s.client.retry import is_retriable
 from h9s.concurrency.threads import in_thread
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import ConflictError, DiskFullError, H9sError, NotFoundError, RefusedError
+from h9s.files import disk_space
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.kernel.remove_tree import remove_tree
@@ -274,7 +275,9 @@ class Jobs:
         whatever its claim requests."""
         self._users.require_restartable((restore.metadata.namespace, restore.spec.claim_name))
         async with self.opened(await self.volume(restore, restore.status.old_volume_name)) as directory:
-            needed = replication.volume_bytes(storage.room_for(*await in_thread(archives.measure, directory)))
+            needed = replication.volume_bytes(
+                storage.room_for(*await in_thread(disk_space.measure, directory))
+            )
         measured = snapshots.advanced(restore)
         measured.status.replicated_bytes = max(restore.status.replicated_bytes, needed)
         return measured
@@ -288,7 +291,7 @@ class Jobs:
                     raise RefusedError(
                         f"{mounts[0]} is another file system, which a volume would replace with a copy"
                     )
-            size, _ = await in_thread(archives.measure, directory)
+            size, _ = await in_thread(disk_space.measure, directory)
         try:
             archives.require_space(work, size)
         except DiskFullError:

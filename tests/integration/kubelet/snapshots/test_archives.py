@@ -11,8 +11,9 @@ import pytest
 
 from h9s.clock import SystemClock
 from h9s.errors import RefusedError, UnsupportedError
+from h9s.files import staging
 from h9s.kubelet.kernel.remove_tree import remove_tree
-from h9s.kubelet.volume_snapshots import archives, staging
+from h9s.kubelet.volume_snapshots import archives
 from tests.integration.kubelet.snapshots.odd_files import fill, listing
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root sets owners and makes device nodes")

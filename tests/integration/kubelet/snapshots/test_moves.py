@@ -112,16 +112,16 @@ async def test_a_volume_that_no_node_can_replicate_is_measured_and_stays_in_use(
 
 async def test_a_push_waits_for_room_or_is_refused_before_it_writes(world: TwoNodes):
     transfer = Transfer(world.client, "default", "data", 0, Reporter())
-    await transfer._make_room(2 << 30, 1)
+    await transfer.make_room(2 << 30, 1)
     claim = await world.client.get(Claim, "data", "default")
     claim.status.conditions.add(type=replication.CONDITION, status="True")
     await world.client.update_status(claim)
     with pytest.raises(CommandError, match=r"holds 1Gi, .*: increase its request"):
-        await transfer._make_room(2 << 30, 1)
+        await transfer.make_room(2 << 30, 1)
     await world.plane.edit(
         Claim, "data", lambda c: c.metadata.annotations.update({replication.AUTO_GROW: "true"})
     )
-    waiting = asyncio.create_task(transfer._make_room(2 << 30, 1))
+    waiting = asyncio.create_task(transfer.make_room(2 << 30, 1))
     await world.until(lambda: storage.needed_bytes(world.plane.get(Claim, "data")) > 2 << 30)
     await world.plane.edit(
         PersistentVolume, claim.spec.volume_name, lambda v: v.spec.capacity.update(storage="4Gi"), ""

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from h9s.clock import SystemClock
+from h9s.files import staging
 from h9s.kubelet.kernel import linux_mounts
-from h9s.kubelet.volume_snapshots import staging
 from tests.integration.kubelet.snapshots.odd_files import ACL, fill, listing
 from tests.waiting import block_until
 
@@ -178,3 +178,21 @@ def test_what_becomes_a_link_after_it_was_listed_is_not_followed(
     assert (folders.volume / name).is_symlink()
     assert (folders.copy / name).is_symlink() or not (folders.copy / name).exists()
     folders.check()
+
+
+def test_a_copy_in_another_folder_replaces_what_was_there_and_leaves_the_source_alone(tmp_path):
+    folders, elsewhere = Folders(tmp_path), tmp_path / "elsewhere"
+    (elsewhere / "stale").mkdir(parents=True)
+    (elsewhere / "rows").write_text("old rows, and more of them")
+    (folders.volume / "rows").write_text("new rows")
+    before = folders.volume.stat()
+
+    reserve = staging.Reserve(0, 0)
+    staging.Stager(
+        folders.volume, folders.home, reserve, folders.clock, is_frozen=False, content=elsewhere
+    ).copy()
+
+    assert listing(elsewhere) == listing(folders.volume)
+    after = folders.volume.stat()
+    assert (after.st_mtime_ns, after.st_ctime_ns) == (before.st_mtime_ns, before.st_ctime_ns)
+    assert not folders.copy.exists()

@@ -1,6 +1,6 @@
 """The program that brings the staging copy of one folder up to date, in passes. Everything here blocks.
 
-    HOME/content   the copy
+    HOME/content   the copy, unless the caller names another folder for it
     HOME/index     for each folder, the *stamps* (inode, times, size) that its entries had when copied
     HOME/boot      the boot id; this file exists only while the index matches the copy
 
@@ -36,7 +36,7 @@ import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import IO, NamedTuple
 
 from h9s.clock import Clock, SystemClock
 from h9s.files.durable import sync_paths
@@ -80,12 +80,24 @@ class Reserve(NamedTuple):
 class Stager:
     """One pass over a staging copy. Its methods raise OSError and sqlite3.Error."""
 
-    def __init__(self, source: Path, home: Path, reserve: Reserve, clock: Clock, *, is_frozen: bool) -> None:
-        """Prepare the pass. `is_frozen` says that nothing may change meanwhile, and that time is short."""
+    def __init__(
+        self,
+        source: Path,
+        home: Path,
+        reserve: Reserve,
+        clock: Clock,
+        *,
+        is_frozen: bool,
+        content: Path | None = None,
+    ) -> None:
+        """Prepare the pass. `is_frozen` says that nothing may change meanwhile, and that time is short.
+        `content` is a folder on any file system that takes the place of HOME/content."""
         self._source, self._home, self._reserve, self._clock = source, home, reserve, clock
         self._boot = Path("/proc/sys/kernel/random/boot_id").read_bytes()
         self._mark = home / "boot"
-        self._content = home / "content"
+        self._content = content or home / "content"
+        #: A folder that exists, on the file system of the copy.
+        self._disk = content or home
         if not (self._content.exists() and self._mark.exists() and self._mark.read_bytes() == self._boot):
             (home / "index").unlink(missing_ok=True)
         self._mark.unlink(missing_ok=True)
@@ -95,7 +107,8 @@ class Stager:
             "CREATE TABLE IF NOT EXISTS folders (path BLOB PRIMARY KEY, stamps BLOB);"
             "CREATE TABLE IF NOT EXISTS links (inode TEXT PRIMARY KEY, path BLOB); DELETE FROM links"
         )
-        with tempfile.TemporaryFile(dir=home) as one, tempfile.TemporaryFile(dir=home) as other:
+        scratch = _scratch_file(home) if content is None else _scratch_file(home, preferred=source)
+        with scratch as one, tempfile.TemporaryFile(dir=self._disk) as other:
             self._device = os.fstat(one.fileno()).st_dev
             self._has_reflinks = _clone(one.fileno(), other.fileno())
             self._write_back = _no_write_back if is_frozen else _working_write_back(one.fileno())
@@ -108,11 +121,11 @@ class Stager:
         """Fail at once if there is no copy yet, and the disk has no room for one plus `archives` archives."""
         # With reflinks, the copy itself takes no room.
         times = archives if self._has_reflinks else archives + 1
-        disk = os.statvfs(self._home)
+        disk = os.statvfs(self._disk)
         used = (disk.f_blocks - disk.f_bfree) * disk.f_frsize
         # The volume is no larger than all that is used on its disk. Only if that would not fit is it
         # measured.
-        if not (self._content.exists() or self._reserve.is_left(self._home, times * used)):
+        if not (self._content.exists() or self._reserve.is_left(self._disk, times * used)):
             # du fails for files that go meanwhile, but still counts the others.
             counted = subprocess.run(["du", "-sk", f"{self._source}/"], capture_output=True, check=False)
             self._require(times * 1024 * int(counted.stdout.partition(b"\t")[0] or 0))
@@ -223,7 +236,7 @@ class Stager:
         """Return the file's status, and whether it has been left alone for long enough."""
         now = self._clock.wall()
         seen = os.fstat(handle)
-        # Writing back is off during a freeze, and was tried only on the copy's own file system.
+        # Writing back is off during a freeze, and was tried only on the file system of the scratch file.
         if self._is_frozen or seen.st_dev != self._device:
             return seen, False
         needed = _SETTLE_SECONDS if seen.st_ctime_ns % 10**9 else _COARSE_SETTLE_SECONDS
@@ -287,7 +300,7 @@ class Stager:
             self._require(size_bytes)
 
     def _require(self, size_bytes: int) -> None:
-        if not self._reserve.is_left(self._home, size_bytes):
+        if not self._reserve.is_left(self._disk, size_bytes):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
 
@@ -323,6 +336,15 @@ def _remove_tree(path: str, *descriptors: int) -> None:
     done = run("rm", "-rf")
     if done.returncode:
         raise OSError(errno.EIO, done.stderr.partition(b"\n")[0].decode(errors="replace"))
+
+
+def _scratch_file(home: Path, preferred: Path | None = None) -> IO[bytes]:
+    """Open an empty file without a name, in `preferred` if that is possible without changing this folder."""
+    if preferred is not None:
+        # Not every file system knows O_TMPFILE. Without it, the last pass compares all files.
+        with suppress(OSError):
+            return os.fdopen(os.open(preferred, os.O_TMPFILE | os.O_RDWR, 0o600), "r+b")
+    return tempfile.TemporaryFile(dir=home)
 
 
 def _stamp(seen: os.stat_result) -> _Stamp:
@@ -446,20 +468,20 @@ def _copy_attributes(source: int | str, copy: int | str, seen: os.stat_result) -
         os.utime(copy, ns=(seen.st_atime_ns, seen.st_mtime_ns), follow_symlinks=is_open)
 
 
-def main(source: Path, home: Path, reserve: Reserve, archives: int) -> None:
+def main(source: Path, home: Path, reserve: Reserve, archives: int, content: Path | None) -> None:
     """Make a pass for each line of input. End with the input, also in the middle of a pass.
 
     `archives` is how many archives will be made of the copy. The disk must have room for them too.
     """
 
     def answer(*, is_frozen: bool) -> None:
-        result = errno.EIO, "the copy has failed: see the howbelet's log"
+        result = errno.EIO, "the copy has failed: see the log for its traceback"
         try:
             # This lowers the priority of this thread alone, also for the disk. Only root could raise it
             # again. The priority is not lowered during a freeze, or if somebody waits for an archive, because
             # on a busy machine the pass would take many times as long.
             os.nice(0 if is_frozen or archives else _NICENESS)
-            stager = Stager(source, home, reserve, SystemClock(), is_frozen=is_frozen)
+            stager = Stager(source, home, reserve, SystemClock(), is_frozen=is_frozen, content=content)
             stager.require_room(archives)
             stager.copy()
             result = 0, ""
@@ -484,4 +506,11 @@ def main(source: Path, home: Path, reserve: Reserve, archives: int) -> None:
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]), Path(sys.argv[2]), Reserve(*map(int, sys.argv[3:5])), int(sys.argv[5]))
+    other_folder = Path(sys.argv[6]) if len(sys.argv) > 6 else None
+    main(
+        Path(sys.argv[1]),
+        Path(sys.argv[2]),
+        Reserve(*map(int, sys.argv[3:5])),
+        int(sys.argv[5]),
+        other_folder,
+    )
