@@ -23,6 +23,8 @@ from h9s.syntax.image_names import SANDBOX_REPOSITORY
 IMAGE_VOLUMES = "h9s.io/image-volumes"
 #: On a pod: `CLAIM/CONTAINER` or `CLAIM/CONTAINER:ro`, one per line. It gets these unnamed volumes too.
 VOLUMES_FROM = "h9s.io/volumes-from"
+#: On a pod, for one init container: the container whose image fills its empty volumes, in place of its own.
+FILLS_FOR = "h9s.io/fills-for"
 #: The reason and the start of the message of a container that waits for the claim for its VOLUMEs. The list
 #: of their paths follows. Controllers of 0.4.0 read the paths from the message, so its form must not change.
 NEEDS_CLAIM, NEEDS_CLAIM_FOR = "WaitingForVolume", "it gets a volume for the data in "

@@ -91,7 +91,9 @@ class DockerViewReader:
             if not all(owner):
                 # The workload lacks the name of its stack or of its service.
                 continue
-            for container in (*spec.init_containers, *spec.containers):
+            # An init container that ends is a step of `pre_start`, and no service.
+            sidecars = [each for each in spec.init_containers if each.restart_policy == "Always"]
+            for container in (*sidecars, *spec.containers):
                 service = _service(self._encryption.view(view), workload, container)
                 found = (each for pod in own_pods.get(owner, ()) for each in _containers(pod, container))
                 service.containers.extend(sorted(found, key=lambda each: each.created_at))

@@ -36,21 +36,40 @@ _SWARM_TEMPLATE = re.compile(r"\{\{ *\.(?:Service|Node|Task)\.")
 def convert_container(service: Service) -> None:
     """Fill in the container, and what belongs to it in the pod."""
     keys, container = service.keys, service.container
-    keys.accept("pull_policy", *_PULL_POLICIES, "missing", "if_not_present", "build")
-    container["imagePullPolicy"] = _PULL_POLICIES.get(keys.peek("pull_policy"), "IfNotPresent")
-    hidden = HiddenValues()
-    _environment(service, hidden)
-    _command(service, hidden)
-    hidden.add_secrets(service)
-    _user(service)
+    _pull_policy(service)
+    convert_process(service)
     _privileges(service)
     convert_health_check(service)
     _lifecycle(service)
     _resources(service)
     extras.convert_ulimits(service)
     extras.convert_devices(service)
-    container["workingDir"] = keys.take("working_dir", "")
+    if keys.boolean("use_api_socket"):
+        # Reading the project has added the mount of the socket.
+        keys.note("use_api_socket", "the container gets Docker's socket, but not your logins to registries")
     container |= {"stdin": keys.boolean("stdin_open"), "tty": keys.boolean("tty")}
+
+
+def convert_process(service: Service) -> None:
+    """Fill in the container's variables, command, user and working directory."""
+    hidden = HiddenValues()
+    _environment(service, hidden)
+    _command(service, hidden)
+    hidden.add_secrets(service)
+    _user(service)
+    service.container["workingDir"] = service.keys.take("working_dir", "")
+
+
+def _pull_policy(service: Service) -> None:
+    keys = service.keys
+    policy = keys.take("pull_policy", "")
+    service.container["imagePullPolicy"] = _PULL_POLICIES.get(policy, "IfNotPresent")
+    # This key only says how often the policy `refresh` pulls.
+    keys.take("pull_refresh_after")
+    if policy in ("daily", "weekly", "refresh") or policy.startswith("every_"):
+        keys.note(
+            "pull_policy", "a deploy looks for a newer image only with --pull, however old the image is"
+        )
 
 
 def _literal(text: str) -> str:

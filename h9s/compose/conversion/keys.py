@@ -58,6 +58,8 @@ _DEFAULTS = {
     "isolation": ("default",),
     "recursive": ("enabled",),
     "runtime": ("runc", "io.containerd.runc.v2"),
+    # Without quotes, YAML reads 0022 as the number 18.
+    "umask": ("18", "022", "0022", "0o22", "0o022"),
     "use_service_name_alias": ("true",),
     "userns_mode": ("host",),
     **dict.fromkeys(("mem_swappiness", "pids", "pids_limit"), ("-1",)),
@@ -102,13 +104,15 @@ _MINOR = {
         "update_config",
         "window",
     ),
-    *("domainname", "external_links", "gid", "gw_priority", "ipam", "priority", "pull_policy", "uid"),
+    *("domainname", "external_links", "gid", "gw_priority", "ipam", "priority", "uid"),
 }
 _LAST_RESORT = "if a service needs it, keep that service on plain Docker"
 #: What to do about a lost function, by its key. Keys that are not listed get `_LAST_RESORT`.
 _ADVICE = {
     "driver": "for an address in your own network, publish the ports or use network_mode: host",
     "enable_ipv6": "pods have only IPv4, unless they use network_mode: host",
+    "models": "run the model server as a service, and give this service its address in a variable",
+    "umask": "set it in the command, as in sh -c 'umask 027 && exec PROGRAM'",
     "network_mode": "put both services into one stack, and use service:NAME",
     **dict.fromkeys(
         ("ipv4_address", "ipv6_address"), "let others use the service's name, or a published port"

@@ -5,11 +5,12 @@ The service, called the *guest*, becomes a further container in the pod of the s
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from h9s.api.stacks import stack_labels
 from h9s.compose.conversion.context import Service, label_value
 from h9s.compose.conversion.placement import REQUIRED
+from h9s.compose.project import Model
 from h9s.syntax.suggestions import suggestion
 
 _PREFIX = "service:"
@@ -47,10 +48,24 @@ def join_pods(services: Mapping[str, Service], tasks: set[str]) -> dict[str, Ser
             # Containers whose health another one waits for become sidecars, because the next container
             # starts only when a sidecar has passed its health check.
             early = [each for each in (host, *guests) if each.name in awaited]
-            host.pod["initContainers"] = [each.container | {"restartPolicy": "Always"} for each in early]
-            host.pod["containers"] = [each.container for each in (host, *guests) if each.name not in awaited]
+            late = [each for each in (host, *guests) if each.name not in awaited]
+            host.pod["initContainers"] = _init_containers(early, late)
+            host.pod["containers"] = [each.container for each in late]
             host.annotations["kubectl.kubernetes.io/default-container"] = host.object_name
     return owners
+
+
+def _init_containers(early: Sequence[Service], late: Sequence[Service]) -> list[Model]:
+    """Return the sidecars of the `early` services, and the steps of each service's `pre_start` before it."""
+    containers = []
+    for service in early:
+        containers += [
+            *service.pod.get("initContainers", ()),
+            service.container | {"restartPolicy": "Always"},
+        ]
+    for service in late:
+        containers += service.pod.get("initContainers", ())
+    return containers
 
 
 def host_of(service: Service, services: Mapping[str, Service]) -> Service:

@@ -29,12 +29,14 @@ from h9s.compose.conversion.docker_view_mounts import add_grant, note_socket_fol
 from h9s.compose.conversion.exchange_folders import note_exchange_folders
 from h9s.compose.conversion.host_folder_claims import Deployed, Folder, Folders
 from h9s.compose.conversion.hosts import read_hosts
+from h9s.compose.conversion.jobs import note_jobs
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.local_images import note_local_images
 from h9s.compose.conversion.mounts import convert_mounts
 from h9s.compose.conversion.networks import convert_networking
 from h9s.compose.conversion.other_proxies import note_other_proxies
 from h9s.compose.conversion.placement import convert_placement
+from h9s.compose.conversion.pre_start import convert_pre_start
 from h9s.compose.conversion.proxies import add_record, mark_proxies, note_routing
 from h9s.compose.conversion.routing import choose_routing
 from h9s.compose.conversion.shared_network import host_of, join_pods
@@ -129,6 +131,7 @@ def convert(
     note_other_proxies(project, context, services, deployed.surroundings)
     note_exchange_folders(project, services, folders)
     note_local_images(project, services, images or {}, deployed.loaded_images)
+    note_jobs(project, context)
     add_ingresses(routers, services)
     if routing.by_proxy:
         route_by_proxy(hosts, services)
@@ -187,6 +190,11 @@ def _convert_services(
     routing = stack.routing
     replaced = [] if routing.by_proxy else routing.own.names
     borrowed = BorrowedVolumes(stack)
+    replaced_images = {
+        service["image"]: images[name]
+        for name, service in project.services.items()
+        if name in images and "image" in service
+    }
     services = {}
     for name in project.order:
         keys = stack.entry("services", name)
@@ -200,6 +208,7 @@ def _convert_services(
             service = Service(stack, name, keys, is_proxied=is_proxied)
             require_known_volumes(service, deployed)
             services[name] = _service(service, images.get(name), folders, borrowed)
+            convert_pre_start(service, replaced_images)
     return services
 
 

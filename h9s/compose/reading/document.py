@@ -182,4 +182,6 @@ def _can_come_from_secret(path: KeyPath) -> bool:
     match path:
         case ("services", _, "environment" | "command" | "entrypoint", *_) | ("configs", _, "content"):
             return True
+        case ("services", _, "pre_start", _, "environment" | "command" | "entrypoint", *_):
+            return True
     return False

@@ -275,7 +275,7 @@ class Loader:
                     f"{shown(files[0])}: {UPDATE_KEY} is ignored in an included file: move it to the file"
                     " that includes this one"
                 )
-            self._projects[key] = {section: model[section] for section in SECTIONS}
+            self._projects[key] = {each: model[each] for each in (*SECTIONS, "jobs") if each in model}
         return self._projects[key]
 
     def _count_files(self, more: int) -> None:

@@ -62,6 +62,7 @@ class LongSyntax:
             "label_file": lambda entry: [self.path(entry)],
             "ports": self._ports,
             "post_start": self._hook,
+            "pre_start": self._step,
             "pre_stop": self._hook,
             "secrets": _reference,
             "tmpfs": short.listed,
@@ -125,6 +126,10 @@ class LongSyntax:
 
     def _hook(self, entry: Model) -> list[Model]:
         return [entry | {"command": self._command(entry.get("command"))}]
+
+    def _step(self, entry: Model) -> list[Model]:
+        keys = [key for key in ("command", "entrypoint", "environment") if key in entry]
+        return [entry | {key: self._of_values[key](entry[key]) for key in keys}]
 
     def _resolved(self, value: Any) -> dict[str, str | None]:
         """Return variables as a mapping. A name without a value gets the value of the project's variable."""

@@ -9,6 +9,8 @@ from h9s.api.stacks.stack_labels import STARTED
 from h9s.compose.project import MAX_PROBLEMS, Model, Places, refuse
 from h9s.syntax.suggestions import suggestion
 
+_SOCKET = "/var/run/docker.sock"
+
 
 def resolve(model: Model, inactive: Mapping[str, Model], places: Places) -> list[str]:
     """Complete `depends_on` and `networks` of the services in place. Return the names of the services, each
@@ -46,7 +48,8 @@ def resolve(model: Model, inactive: Mapping[str, Model], places: Places) -> list
 
 
 def _add_implied(service: Model, model: Model) -> None:
-    """Add the dependencies that `links` and `volumes_from` imply, and the default network.
+    """Add the dependencies that `links` and `volumes_from` imply, the default network, and the mount that
+    `use_api_socket` stands for.
 
     An optional dependency on a service that does not run is dropped.
     """
@@ -62,6 +65,8 @@ def _add_implied(service: Model, model: Model) -> None:
         service["networks"] = {"default": None}
     if "default" in service.get("networks", ()):
         model["networks"].setdefault("default", {})
+    if service.get("use_api_socket") and all(it["target"] != _SOCKET for it in service.get("volumes", ())):
+        service.setdefault("volumes", []).append({"type": "bind", "source": _SOCKET, "target": _SOCKET})
 
 
 def _volumes_from_services(service: Model) -> list[str]:

@@ -43,7 +43,7 @@ class VolumeFiller:
         # A howbelet that was killed here may have left a container of this name.
         await force_remove(self._engine, name)
         try:
-            body = _body(config.image_id or config.image, mount)
+            body = _body(config.fill_image_id or config.image_id or config.image, mount)
             await self._engine.call(
                 "fill_volume", "POST", "/containers/create", query={"name": name}, body=body
             )

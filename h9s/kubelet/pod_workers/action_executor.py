@@ -10,10 +10,12 @@ from typing import Any, TypeAlias
 from h9s._pb import core_pb2
 from h9s.api.details import Details, Fault
 from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.stacks.stack_volumes import FILLS_FOR
 from h9s.api.workloads import pods
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.kubelet import metrics
 from h9s.kubelet.containers import container_roles
+from h9s.kubelet.containers.annotated import value_of
 from h9s.kubelet.containers.container_config import container_config, sandbox_config, size_of, spec_hash
 from h9s.kubelet.containers.start_errors import discreet_reason
 from h9s.kubelet.pod_workers.worker_context import WorkerContext
@@ -219,8 +221,14 @@ class ActionExecutor:
             image = await self._ensure_image(pod, container, last)
             if image is None:
                 return _unchanged
+            filler = container_roles.find(pod, value_of(pod, container, FILLS_FOR))
+            fill_image = await self._ensure_image(pod, filler, None) if filler else image
+            if fill_image is None:
+                return _unchanged
             policy = self._context.settings.runtime_retry
-            container_id = action.container_id or await self._create_container(pod, container, action, image)
+            container_id = action.container_id or await self._create_container(
+                pod, container, action, image, fill_image.id if filler else ""
+            )
             # The steps above can take long. If the pod was ended meanwhile, its replacement may run already,
             # so the container must not start.
             current = self._context.desired.get(pod.metadata.uid)
@@ -331,7 +339,12 @@ class ActionExecutor:
             await cancel_and_wait(news, image)
 
     async def _create_container(
-        self, pod: core_pb2.Pod, container: core_pb2.Container, action: RunContainer, image: Image
+        self,
+        pod: core_pb2.Pod,
+        container: core_pb2.Container,
+        action: RunContainer,
+        image: Image,
+        fill_image_id: str,
     ) -> str:
         # `mounting` is the container with further mounts, for the VOLUMEs of its image that a claim keeps.
         pod, mounting = stack_volume_mounts.with_image_volumes(pod, container, image.volumes)
@@ -356,7 +369,7 @@ class ActionExecutor:
             mounts=(*options.mounts, *self._messages.mounts(container, action.attempt)),
             domain=self._context.run_options.domain,
         )
-        config = replace(config, by_id=image.by_id, resolver=options.resolver)
+        config = replace(config, by_id=image.by_id, fill_image_id=fill_image_id, resolver=options.resolver)
         container_id = await self._context.runtime.create_container(config)
         for caveat in self._context.runtime.unsupported(
             self._sandbox_config(pod, action.sandbox.attempt), config

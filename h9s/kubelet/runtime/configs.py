@@ -156,6 +156,8 @@ class ContainerConfig:
     image_user: str = ""
     #: Whether the image must be run by `image_id`, because its name may mean another image.
     by_id: bool = False
+    #: The image that fills the mounts which ask for it, or "" for the container's own.
+    fill_image_id: str = ""
     host_pid: bool = False
     host_ipc: bool = False
     #: Its processes and those of the pod's other containers see each other.

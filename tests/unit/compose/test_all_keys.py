@@ -59,6 +59,7 @@ WITHOUT_EFFECT = {
     "networks.attachable",
     "networks.enable_ipv4",
     "services.ports.name",
+    "services.pull_refresh_after",  # without pull_policy: refresh
     "services.volumes.consistency",
 }
 
@@ -156,8 +157,8 @@ def test_no_key_is_dropped_in_silence():
     assert "volumes[0].target: /v: as in Swarm" in only
     silent, accepted = set(), 0
     for path, value in dict(leaves(specification())).items():
-        # These repeat the keys of a service, and are named as a whole.
-        if {"jobs", "pre_start"} & {*path} and path[-1] != "image":
+        # A job repeats the keys of a service, and is named as a whole.
+        if "jobs" in path and path[-1] != "image":
             continue
         found = known(with_value(path, value))
         if not isinstance(found, str):
