@@ -63,9 +63,12 @@ async def test_steps_run_in_order_on_volumes_that_the_image_of_the_service_has_f
 ):
     steps = [
         {"image": BUSYBOX, "user": "root", "command": "chown -R 1000 /full /empty"},
-        {"user": "1000", "command": "sh -c 'cat /full/first > /full/second; echo $$A $$B >> /full/second'"},
+        {
+            "user": "1000",
+            "command": "sh -c 'cat /full/first > /full/second; echo $$A $$B >> /full/second'",
+            "environment": {"B": "step"},
+        },
     ]
-    steps[1]["environment"] = {"B": "step"}
     keys = "user: '1000', volumes: [/full, /empty], environment: {A: service, B: service}"
     await project.up(app=f"image: {image_with_files}, {keys}, pre_start: {json.dumps(steps)}")
     seen = await project.shell("app", "cat /full/second; stat -c %u /empty")

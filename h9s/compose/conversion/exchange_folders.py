@@ -92,7 +92,7 @@ def _is_named(pattern: re.Pattern[str], mount: Model) -> bool:
 def _other_mounts(project: Project, name: str, mount: Model) -> list[Model]:
     """Return the mounts of this folder, or of one that contains it, in services with another image."""
     path, image = Path(mount["source"]), project.services[name].get("image")
-    found = []
+    found: list[Model] = []
     for other_name, other in project.services.items():
         if other_name == name or (image and other.get("image") == image):
             continue
