@@ -82,14 +82,16 @@ def survival_lines(survival: Survival) -> list[str]:
         details += [_reliance_line(each) for each in survival.needs if each.verdict == TIED]
     # Commands do not help a stack that has ties of its own.
     if not survival.ties:
-        for remedy in survival.remedies:
-            details.append(remedy.command)
-            if remedy.consequence:
-                details.append(f"  then {remedy.consequence}")
+        if survival.verdict == TIED and survival.remedies:
+            details.append("by itself, it survives after these commands:")
+        details += [remedy.command for remedy in survival.remedies]
     if survival.verdict == AFTER_COMMANDS:
         for each in survival.needs:
             for remedy in each.remedies:
                 details.append(f"{remedy.command}  # for {_ROLES[each.need.role]} in stack {each.need.stack}")
+    if not survival.ties:
+        consequences = dict.fromkeys(remedy.consequence for remedy in survival.remedies)
+        details += [f"but: {each}" for each in consequences if each]
     if survival.verdict != TIED:
         details += [f"but: {each}" for each in survival.caveats]
     return [_HEADINGS[survival.verdict], *(f"  {each}" for each in details)]
@@ -109,8 +111,10 @@ def _lines(stack: Checked, *, notes: bool) -> list[str]:
         # Show warnings about unset variables even without --notes, because their values could change the
         # verdict.
         shown_notes = source.project.warnings if source.project else []
+    renamed = f"  note: it gets this name because another stack is called {source.former_name} too"
     return [
         f"{source.name}: {_WORDS[stack.verdict]}",
+        *([renamed] if source.former_name else []),
         *(f"  error: {each}" for each in stack.refusals),
         *(f"  lost: {each}" for each in stack.losses),
         *(f"  note: {each}" for each in shown_notes),
@@ -124,6 +128,7 @@ def _document(stack: Checked) -> dict[str, object]:
     source = stack.found
     return {
         "name": source.name,
+        "formerName": source.former_name,
         "files": [*map(shown, source.files)],
         "verdict": stack.verdict,
         "command": stack.command,

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import ctypes
 import os
-import re
 from pathlib import Path
+
+from h9s.files.mount_table import file_system_types as file_system_types
+from h9s.files.mount_table import read_mount_table, unescaped
 
 #: Where NFS and SMB volumes are mounted, in the howbelet's data directory.
 NFS_FOLDER = "nfs"
@@ -60,7 +62,7 @@ def bind(source: str, target: Path) -> None:
 def share(folder: Path) -> None:
     """Let later mounts in a folder reach the containers that mount a part of it as slaves. Raises OSError."""
     resolved = folder.resolve()
-    options = {_unescaped(each[4]): each[5].partition(" - ")[0] for each in _mount_table()}
+    options = {unescaped(each[4]): each[5].partition(" - ")[0] for each in read_mount_table()}
     options_of_enclosing_mount = next(
         (options[str(each)] for each in (resolved, *resolved.parents) if str(each) in options), ""
     )
@@ -80,30 +82,16 @@ def unmount(target: Path) -> None:
 def mounts_below(directory: Path) -> list[Path]:
     """Return all mounts at or below a directory, the deepest first."""
     prefix = str(directory.resolve())
-    targets = [_unescaped(fields[4]) for fields in _mount_table()]
+    targets = [unescaped(fields[4]) for fields in read_mount_table()]
     found = [Path(target) for target in targets if target == prefix or target.startswith(f"{prefix}/")]
     return sorted(found, key=lambda path: len(path.parts), reverse=True)
 
 
 def mounts_of_device(major: int, minor: int) -> list[Path]:
     """Return all mounts of a block device, the newest first."""
-    return [Path(_unescaped(fields[4])) for fields in _mount_table()[::-1] if fields[2] == f"{major}:{minor}"]
-
-
-def file_system_types() -> dict[str, str]:
-    """Return the types of all file systems, by mount point. Of several mounts at one point, the last hides
-    the others."""
-    return {_unescaped(each[4]): each[5].partition(" - ")[2].partition(" ")[0] for each in _mount_table()}
-
-
-def _mount_table() -> list[list[str]]:
-    """Return the lines of /proc/self/mountinfo, each split into six fields.
-
-    Field 2 is the device's number, and field 4 the mount point. Field 5 is the rest of the line: the mount's
-    options, " - ", and then the type of the file system.
-    """
-    table = Path("/proc/self/mountinfo").read_text(encoding="utf-8", errors="surrogateescape")
-    return [line.split(" ", 5) for line in table.splitlines()]
+    return [
+        Path(unescaped(fields[4])) for fields in read_mount_table()[::-1] if fields[2] == f"{major}:{minor}"
+    ]
 
 
 def unmount_nfs(data_dir: Path) -> None:
@@ -111,11 +99,6 @@ def unmount_nfs(data_dir: Path) -> None:
     of a server. Raises OSError."""
     for target in mounts_below(data_dir / NFS_FOLDER):
         unmount(target)
-
-
-def _unescaped(text: str) -> str:
-    """Undo the octal escapes with which mountinfo writes a space and some other characters of a path."""
-    return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), text)
 
 
 def _mount(source: str, target: str, kind: str, flags: int, options: str) -> None:

@@ -1,6 +1,6 @@
 """Judges all stacks below a folder together, and without a cluster. This is `howbectl stack check`.
 
-- `search.py` finds and reads the stacks.
+- `search.py` finds and reads the stacks. `namesakes.py` renames those that have the same name.
 - `check.py` converts them as one deploy after another would, and gives each its verdict.
 - `assumptions.py` finds what a stack takes for granted of the machine that it comes from.
 - `sharing.py` finds what stacks share in Docker, and no longer share in a cluster.

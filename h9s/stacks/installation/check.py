@@ -14,6 +14,7 @@ A stack that is not refused either *loses* a function, or *runs*.
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -22,7 +23,7 @@ from h9s._pb.docker_view_pb2 import FindProxiesResponse, StackOptions
 from h9s._pb.services_pb2 import Service
 from h9s.compose import Conversion, Deployed, Project
 from h9s.compose.conversion.docker_view_mounts import only_reads_labels
-from h9s.compose.conversion.programs import is_caddy_proxy
+from h9s.compose.conversion.programs import is_caddy_proxy, program_of
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy, has_socket
 from h9s.compose.files import shown
 from h9s.errors import H9sError, InvalidError, UsageError
@@ -30,9 +31,10 @@ from h9s.stacks.deploying.converting import convert_stack
 from h9s.stacks.installation.assumptions import doubts, prerequisites
 from h9s.stacks.installation.configuration import read_configuration
 from h9s.stacks.installation.dependencies import Call, Member, find_dependencies
-from h9s.stacks.installation.docker_names import given_names, prefixed_name, program_of
+from h9s.stacks.installation.docker_names import given_names, prefixed_name
 from h9s.stacks.installation.findings import Candidate, Circumstances
-from h9s.stacks.installation.search import Found
+from h9s.stacks.installation.namesakes import renaming_losses
+from h9s.stacks.installation.search import Found, as_namesakes
 from h9s.stacks.installation.sharing import Converted, sharing_losses
 from h9s.stacks.installation.survival import Survival, judge_survival
 from h9s.stacks.members import Stack, plain_name, service_of
@@ -281,7 +283,6 @@ class _Cluster:
 
 
 def _add_sharing_losses(stacks: Sequence[Checked]) -> None:
-    # Of two stacks with one name, one is refused.
     accepted = {stack.found.name: stack for stack in stacks if not stack.refusals}
     converted = []
     for name, stack in accepted.items():
@@ -290,9 +291,16 @@ def _add_sharing_losses(stacks: Sequence[Checked]) -> None:
     for loss in sharing_losses(converted):
         accepted[loss.stack].losses.append(loss.text)
 
+    found = [stack.found for stack in stacks]
+    new_names = {os.path.abspath(each.files[0]): each.name for each in found if each.former_name}
+    if new_names:
+        for loss in renaming_losses(as_namesakes(found), new_names):
+            if loss.stack in accepted:
+                accepted[loss.stack].losses.append(loss.text)
+
 
 def _add_survival(stacks: Sequence[Checked], circumstances: Circumstances) -> None:
-    # Of two stacks with one name, the second is refused, and so is left out here.
+    # If a caller has given two stacks one name, the second is refused, and so is left out here.
     by_name: dict[str, Checked] = {}
     members = {}
     for stack in stacks:

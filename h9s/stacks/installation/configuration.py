@@ -1,19 +1,22 @@
 """Reads the configuration files that the services of a stack mount, as far as this machine has them.
 
 A mounted folder may hold any amount of data, so only its first entries are looked at, level by level. A file
-that cannot be read is left out: these texts only add to what the Compose file says.
+that cannot be read is left out: these texts only add to what the Compose file says. So is a network share,
+whose server may be down.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+import sys
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
 from h9s.api.volumes import host_folders
 from h9s.compose import Project, files
 from h9s.compose.project import Model
+from h9s.files.mount_table import file_system_types, is_on_network
 
 _FILE_NAME = re.compile(
     r"caddyfile.*|.*\.(caddy(file)?|cfg|conf|env|ini|json|php|properties|template|toml|ya?ml)", re.IGNORECASE
@@ -33,11 +36,17 @@ class ConfigurationFile:
     text: str
 
 
+def own_file_systems() -> dict[str, str]:
+    """Return the types of this machine's file systems, by mount point. Only Linux tells them."""
+    return file_system_types() if sys.platform == "linux" else {}
+
+
 def read_configuration(project: Project) -> list[ConfigurationFile]:
     """Return the `configs` of all services, and the configuration files among their bind mounts."""
+    file_systems = own_file_systems()
     found = []
     for name, service in project.services.items():
-        paths = _mounted_files(project, service)
+        paths = _mounted_files(project, service, file_systems)
         found += [ConfigurationFile(name, files.shown(path), _text_of(path)) for path in paths]
         for entry in service.get("configs", ()):
             config = project.model["configs"].get(entry["source"]) or {}
@@ -46,7 +55,7 @@ def read_configuration(project: Project) -> list[ConfigurationFile]:
     return [file for file in found if file.text]
 
 
-def _mounted_files(project: Project, service: Model) -> Iterator[Path]:
+def _mounted_files(project: Project, service: Model, file_systems: Mapping[str, str]) -> Iterator[Path]:
     for entry in service.get("configs", ()):
         config = project.model["configs"].get(entry["source"]) or {}
         if config.get("file"):
@@ -55,7 +64,10 @@ def _mounted_files(project: Project, service: Model) -> Iterator[Path]:
         if mount["type"] != "bind":
             continue
         source = Path(mount["source"])
-        if not mount.get("local") and host_folders.is_system_path(host_folders.plain(mount["source"])):
+        path = host_folders.plain(mount["source"])
+        if not mount.get("local") and (
+            host_folders.is_system_path(path) or is_on_network(path, file_systems)
+        ):
             continue
         if files.disk().is_folder(source):
             yield from _files_below(source)

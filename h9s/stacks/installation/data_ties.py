@@ -7,28 +7,30 @@ be done about such a path depends on what it is, and on who else mounts it:
 2. A folder can be moved into a replicated volume if only services of its stack mount it, each with one pod.
 3. It can also be moved if the other stacks only look on, as a backup or an editor does, and mount a folder
    above it. They no longer see its files then.
-4. Stacks that work on the same files stay with them, because two stacks cannot share a volume.
+4. Stacks that work on the same files stay with them, because two stacks cannot share a volume. So does a
+   stack that looks on.
 
 Volumes are replicated if the cluster's default storage is, and a network share is on no machine of the
-cluster. The only I/O here is to look whether a path is a file, if this machine has it.
+cluster. The only I/O here is to look what a path is, if this machine has it.
 """
 
 from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from h9s._pb.apps_pb2 import DaemonSet
-from h9s.api.volumes import host_folders
+from h9s.api.stacks.stack_volumes import PER_MACHINE
+from h9s.api.volumes import folder_adoption, host_folders
 from h9s.api.volumes.untied_host_folders import has_one_pod
 from h9s.compose import files
 from h9s.compose.conversion.host_folder_claims import FILE_ENDINGS
 from h9s.compose.project import KeyPath
+from h9s.files.mount_table import is_on_network
 from h9s.stacks.host_folders.services import local_claim_names
-from h9s.stacks.host_folders.workloads import paths_of
 from h9s.stacks.installation.findings import (
     COPY_FILES,
     MOVE_FOLDER,
@@ -38,6 +40,7 @@ from h9s.stacks.installation.findings import (
     Remedy,
 )
 from h9s.stacks.members import Workload
+from h9s.syntax.caches import cached_property
 
 _BACKUPS = re.compile(r"backup|restic|borg|duplica(ti|cy)|kopia|backrest|rclone|rsnapshot|zerobyte")
 _OTHER_ONLOOKERS = re.compile(
@@ -49,13 +52,16 @@ _FILE_NAMES = re.compile(
 )
 #: The folders below which a machine mounts its disks and shares.
 _MOUNT_ROOTS = ("/mnt", "/media", "/run/media")
+#: The paths of the system that contain Docker's volumes.
+_ABOVE_DOCKERS_VOLUMES = ("/", "/var", "/var/lib", "/var/lib/docker", "/var/lib/docker/volumes")
 _USE_A_SHARE = "put it on an NFS or SMB share that all machines mount"
+_BACKUPS_TAKE_OVER = "remove it once h9s' backups have taken its place: see `howbectl backup --help`"
 _MAX_NAMED = 5
 
 
 @dataclass(frozen=True)
 class _Mount:
-    """A host path with data that a workload mounts."""
+    """A host path that a workload mounts."""
 
     candidate: Candidate
     workload: Workload
@@ -71,15 +77,24 @@ class _Mount:
         return self.candidate.key_of_mount(self.workload, self.path)
 
     @property
+    def is_of_system(self) -> bool:
+        return host_folders.is_system_path(self.path)
+
+    @cached_property
     def is_backup(self) -> bool:
         return bool(_BACKUPS.search(self._names))
 
-    @property
+    @cached_property
     def looks_on(self) -> bool:
         """Whether it is a program that mounts the files of others without being a part of their work."""
         return self.is_backup or bool(_OTHER_ONLOOKERS.search(self._names))
 
     @property
+    def works_on_files(self) -> bool:
+        """Whether it may write to its files as a part of its work."""
+        return self.is_written and not self.looks_on and not self.is_of_system
+
+    @cached_property
     def _names(self) -> str:
         services = self.candidate.services_of(self.workload)
         return " ".join([self.stack, *(f"{name} {each.get('image')}" for name, each in services)]).lower()
@@ -88,13 +103,18 @@ class _Mount:
 class _Mounts:
     """Tells who mounts a path, without comparing each mount with every other."""
 
-    def __init__(self, mounts: Iterable[_Mount]) -> None:
+    def __init__(self, mounts: Iterable[_Mount], candidates: Iterable[Candidate]) -> None:
         self._at: dict[str, list[_Mount]] = {}
         self._below: dict[str, list[_Mount]] = {}
         for mount in mounts:
             self._at.setdefault(mount.path, []).append(mount)
             for parent in _parents(mount.path):
                 self._below.setdefault(parent, []).append(mount)
+        self._projects: dict[str, set[str]] = {}
+        for candidate in candidates:
+            directory = candidate.project.directory
+            for folder in (directory, *_parents(directory)):
+                self._projects.setdefault(folder, set()).add(candidate.stack.name)
 
     def inside(self, path: str) -> list[_Mount]:
         """Return the mounts of the path and of its parts."""
@@ -104,6 +124,10 @@ class _Mounts:
         """Return the mounts of the folders that contain the path."""
         return [mount for parent in _parents(path) for mount in self._at.get(parent, ())]
 
+    def projects_in(self, path: str) -> set[str]:
+        """Return the stacks whose Compose files are in a folder."""
+        return self._projects.get(path, set())
+
     def has_parts(self, path: str) -> bool:
         """Return whether anything below the path is mounted."""
         return path in self._below
@@ -112,18 +136,27 @@ class _Mounts:
 def find_data_ties(candidates: Sequence[Candidate], circumstances: Circumstances) -> None:
     """Add the ties, remedies and caveats of the stacks' data to their findings."""
     mounts_by_stack = {candidate: _mounts_of(candidate, circumstances) for candidate in candidates}
-    all_mounts = _Mounts(mount for mounts in mounts_by_stack.values() for mount in mounts)
+    all_mounts = _Mounts((mount for mounts in mounts_by_stack.values() for mount in mounts), candidates)
     for candidate, mounts in mounts_by_stack.items():
+        with_one_pod = []
         for mount in mounts:
-            if not has_one_pod(mount.workload):
+            if mount.is_of_system:
+                _judge_system_path(mount)
+            elif is_on_network(mount.path, circumstances.file_systems):
+                candidate.caveat(
+                    mount.key, f"{mount.path} is on a network share, which all machines must mount"
+                )
+            elif has_one_pod(mount.workload):
+                with_one_pod.append(mount)
+            else:
                 _judge_many_pods(mount)
         to_copy = []
-        for mount in _outermost([each for each in mounts if has_one_pod(each.workload)]):
+        for mount in _outermost(with_one_pod):
             if _is_socket(mount.path):
                 cause = f"it talks to a program of its machine through {mount.path}"
                 candidate.tie(mount.key, cause, "connect over the network instead")
             elif not _is_file(mount.path) or all_mounts.has_parts(mount.path):
-                _judge_folder(mount, all_mounts)
+                _judge_folder(mount, all_mounts, circumstances.file_systems)
             elif _can_travel(mount, all_mounts):
                 to_copy.append(mount.path)
         if to_copy:
@@ -136,13 +169,22 @@ def _mounts_of(candidate: Candidate, circumstances: Circumstances) -> list[_Moun
     copied = circumstances.copied_files.get(candidate.stack.name, ())
     mounts = []
     for workload in candidate.workloads:
-        for path, is_written in paths_of(workload).items():
-            is_shared = host_folders.is_shared(path, workload.metadata.annotations) or any(
-                host_folders.is_inside(path, each) for each in circumstances.shared_paths
-            )
-            if not is_shared and path not in copied:
+        for path, is_written in host_folders.mounted_paths(workload.spec.template.spec).items():
+            is_shared = any(host_folders.is_inside(path, each) for each in circumstances.shared_paths)
+            if not (
+                is_shared or host_folders.is_shared(path, workload.metadata.annotations) or path in copied
+            ):
                 mounts.append(_Mount(candidate, workload, path, is_written))
     return mounts
+
+
+def _judge_system_path(mount: _Mount) -> None:
+    """Judge a path that every machine has. `service_ties.py` has the rules that are not about data."""
+    if host_folders.is_inside(mount.path, PER_MACHINE):
+        _judge_many_pods(mount)
+    elif mount.path in _ABOVE_DOCKERS_VOLUMES and mount.is_backup:
+        cause = f"it backs up {mount.path} of one machine, and the data of the stacks is no longer there"
+        mount.candidate.tie(mount.key, cause, _BACKUPS_TAKE_OVER)
 
 
 def _outermost(mounts: Sequence[_Mount]) -> list[_Mount]:
@@ -173,58 +215,78 @@ def _can_travel(mount: _Mount, all_mounts: _Mounts) -> bool:
             "add :ro if it only reads it, or else mount its folder, or a file in the project",
         )
         return False
-    writers += [each for each in all_mounts.above(mount.path) if each.is_written and not each.looks_on]
+    if files.disk().exists(mount.path) and files.disk().status(mount.path).st_size > files.MAX_BYTES:
+        cause = f"the file {mount.path} is too large to travel with the stack"
+        mount.candidate.tie(mount.key, cause, "mount its folder, or a file in the project")
+        return False
+    writers += [each for each in all_mounts.above(mount.path) if each.works_on_files]
     if writers:
-        cause = f"it reads {mount.path}, which {_stacks(writers)} may change"
+        cause = f"it reads {mount.path}, which {_stacks(each.stack for each in writers)} may change"
         mount.candidate.tie(mount.key, cause, f"make them one stack, or {_USE_A_SHARE}")
     return not writers
 
 
-def _judge_folder(mount: _Mount, all_mounts: _Mounts) -> None:
+def _judge_folder(mount: _Mount, all_mounts: _Mounts, file_systems: Mapping[str, str]) -> None:
     candidate, folder = mount.candidate, mount.path
-    inside, above = all_mounts.inside(folder), all_mounts.above(folder)
-    sharing = [each for each in inside if each.candidate is not candidate]
-    hidden = [each for each in above if each.candidate is not candidate]
-    if sharing and mount.looks_on:
-        advice = (
-            "h9s' backups can take its place" if mount.is_backup else "it can only see one machine's files"
-        )
-        candidate.tie(mount.key, f"it mounts {folder}, which has the files of {_stacks(sharing)}", advice)
+    sharing = {each.stack for each in all_mounts.inside(folder)} - {mount.stack}
+    if mount.looks_on and (seen := (sharing | all_mounts.projects_in(folder)) - {mount.stack}):
+        advice = _BACKUPS_TAKE_OVER if mount.is_backup else "use it only for files that stay on this machine"
+        candidate.tie(mount.key, f"it mounts {folder}, which has the files of {_stacks(seen)}", advice)
     elif sharing:
         cause = f"it shares {folder} with {_stacks(sharing)}, and a volume belongs to one stack"
         candidate.tie(mount.key, cause, f"make them one stack, or {_USE_A_SHARE}")
-    elif any(not has_one_pod(each.workload) for each in (*inside, *above) if each.candidate is candidate):
-        cause = f"{folder} cannot be moved while a service with several pods mounts it too"
-        candidate.tie(mount.key, cause, f"use a named volume, or {_USE_A_SHARE}")
-    elif folder in _MOUNT_ROOTS:
-        cause = f"it mounts {folder}, which has the disks of its machine"
+    elif _has_other_file_systems(mount, file_systems):
+        cause = f"other file systems are mounted in {folder}, so it cannot be moved"
         candidate.tie(mount.key, cause, "mount only the folders that it needs")
-    elif working := [each for each in hidden if not each.looks_on]:
+    else:
+        _judge_adoption(mount, all_mounts)
+
+
+def _has_other_file_systems(mount: _Mount, file_systems: Mapping[str, str]) -> bool:
+    return mount.path in _MOUNT_ROOTS or any(point.startswith(f"{mount.path}/") for point in file_systems)
+
+
+def _judge_adoption(mount: _Mount, all_mounts: _Mounts) -> None:
+    """Judge a folder of which no other stack mounts a part, by asking what `volume move` asks."""
+    candidate, folder = mount.candidate, mount.path
+    above = [each for each in all_mounts.above(folder) if each.candidate is not candidate]
+    workloads = [*candidate.workloads, *(each.workload for each in above)]
+    adoption = folder_adoption.examine(
+        folder, stack=mount.stack, namespace=candidate.stack.namespace, workloads=workloads
+    )
+    if adoption.blockers:
+        cause = f"{folder} cannot be moved while {adoption.blockers[0].who} mounts it with several pods"
+        candidate.tie(mount.key, cause, f"use a named volume, or {_USE_A_SHARE}")
+        return
+    move = _move(mount, adoption.stacks_to_name, backups={each.stack for each in above if each.is_backup})
+    if working := [each for each in above if not each.looks_on and not each.is_of_system]:
+        others = _stacks(each.stack for each in working)
         candidate.tie(
             mount.key,
-            f"{folder} is a part of {working[0].path}, which {_stacks(working)} may work on",
-            f"{_USE_A_SHARE}. If no other stack needs these files, run `{_move(mount, hidden).command}`",
+            f"{folder} is a part of {working[0].path}, which {others} may need",
+            f"{_USE_A_SHARE}. If no other stack needs these files, run `{move.command}`",
         )
     else:
-        candidate.findings.remedies.append(_move(mount, hidden))
+        candidate.findings.remedies.append(move)
 
 
-def _move(mount: _Mount, hidden: Sequence[_Mount]) -> Remedy:
-    """Return the move of a folder. `hidden` are the mounts of other stacks above it."""
+def _move(mount: _Mount, hide_from: Sequence[str], backups: set[str]) -> Remedy:
+    """Return the move of a folder. `backups` are the stacks whose backup jobs see it."""
     stack = mount.candidate.stack
     words = ["howbectl", "volume", "move", "-n", stack.namespace, mount.path, "--class", "replicated"]
-    hide_from = tuple(sorted({each.stack for each in hidden}))
-    consequence = ""
-    if hidden:
+    consequences = []
+    if hide_from:
         words += ["--hide-from", ",".join(hide_from)]
-        consequence = f"{_stacks(hidden)} will see only the old files of {mount.path}, and no later change"
-        if backups := [each for each in hidden if each.is_backup]:
-            consequence += (
-                f". The backup job of {_stacks(backups)} goes stale, so h9s' backups must take over"
-            )
-        consequence += ". Set up a backup target first, or add --without-backups"
+        consequences.append(f"{_stacks(hide_from)} will see only the old files, and no later change")
+    if backups:
+        consequences.append(
+            f"the backup job of {_stacks(backups)} goes stale, so h9s' backups must take over"
+        )
+    if hide_from:
+        consequences.append("set up a backup target first, or add --without-backups")
+    command, consequence = shlex.join(words), "; ".join(consequences)
     return Remedy(
-        MOVE_FOLDER, stack.name, stack.namespace, (mount.path,), shlex.join(words), hide_from, consequence
+        MOVE_FOLDER, stack.name, stack.namespace, (mount.path,), command, tuple(hide_from), consequence
     )
 
 
@@ -267,13 +329,13 @@ def _is_socket(path: str) -> bool:
 
 
 def _parents(path: str) -> list[str]:
-    parts = path.split("/")
-    return ["/".join(parts[:end]) for end in range(2, len(parts))]
+    parts = path.rstrip("/").split("/")
+    return ["/".join(parts[:end]) or "/" for end in range(1, len(parts))]
 
 
-def _stacks(mounts: Iterable[_Mount]) -> str:
-    """Return the words for the stacks of these mounts, such as `the stacks a, b`."""
-    names = sorted({mount.stack for mount in mounts})
+def _stacks(stacks: Iterable[str]) -> str:
+    """Return the words for these stacks, such as `the stacks a, b`."""
+    names = sorted(set(stacks))
     if len(names) == 1:
         return f"stack {names[0]}"
     more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""

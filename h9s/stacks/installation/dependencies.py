@@ -9,6 +9,7 @@ The two differ. A proxy *calls* the stacks behind it, but it is they that *need*
 3. Some proxies keep their routes where they cannot be read, such as in a database. Such a proxy is taken to
    call the services on its networks that have no other proxy, except for databases.
 4. If a proxy asks a service before it lets a request through, the stack behind that route needs the service.
+   So does an application that names the public host of another stack for its single sign-on.
 
 This reads only Compose's own model, so it also holds for a stack that h9s refuses, or that has not moved yet.
 """
@@ -17,17 +18,19 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from h9s.api.stacks.docker_view import is_for_caddy
 from h9s.compose import Project
+from h9s.compose.conversion.programs import has_caddy_labels, is_caddy_proxy, program_of, variables_of
 from h9s.compose.conversion.traefik.labels import Named, is_enabled, labels_of, named
 from h9s.compose.conversion.traefik.middlewares import items
-from h9s.compose.conversion.traefik.proxy import Proxy, has_socket
+from h9s.compose.conversion.traefik.proxy import Proxy
 from h9s.compose.project import Model
 from h9s.stacks.installation import docker_names, sign_in
 from h9s.stacks.installation.configuration import ConfigurationFile
-from h9s.stacks.installation.docker_names import Address, addresses_in, program_of, without_comments
+from h9s.stacks.installation.docker_names import Address, addresses_in, without_comments
 
 #: What one stack is to another that needs it.
 PROXY, SIGN_IN, SERVICE = "proxy", "sign-in", "service"
@@ -44,7 +47,6 @@ _WATCHERS = re.compile(
 )
 #: Labels that another program reads, so that the addresses in them are not the service's own business.
 _LABELS_FOR_OTHERS = ("traefik.", "homepage.", "kuma.", "glance.", "flame.", "gatus.")
-_CADDY_LABEL = re.compile(r"caddy(_[0-9]+)?(\..*)?")
 _ENTRY_POINT_MIDDLEWARES = re.compile(r"entrypoints\.([^.]+)\.http\.middlewares")
 
 
@@ -124,8 +126,7 @@ class _Service:
         """The kind of labels or variables by which it finds its routes, or "" if it is no such proxy."""
         if self.name in self.member.traefik.names:
             return _TRAEFIK
-        reads_docker = has_socket(self.model) or "DOCKER_HOST" in docker_names.variables_of(self.model)
-        if "caddy" in self.program and (reads_docker or "docker-proxy" in self.program):
+        if is_caddy_proxy(self.name, self.model):
             return _CADDY
         if self.program in ("nginx-proxy", "docker-gen"):
             return _NGINX_PROXY
@@ -201,9 +202,9 @@ def _wanted_dialects(service: _Service) -> Iterator[tuple[str, str]]:
     labels = labels_of(service.model)
     if is_enabled(labels) or "x-h9s-host" in service.model:
         yield _TRAEFIK, "has Traefik labels"
-    if any(_CADDY_LABEL.fullmatch(key) for key in docker_names.all_labels_of(service.model)):
+    if has_caddy_labels(service.model):
         yield _CADDY, "has Caddy labels"
-    if "VIRTUAL_HOST" in docker_names.variables_of(service.model):
+    if "VIRTUAL_HOST" in variables_of(service.model):
         yield _NGINX_PROXY, "has VIRTUAL_HOST"
 
 
@@ -217,12 +218,15 @@ class _Graph:
             for name, model in member.project.services.items()
         ]
         self._by_host: dict[str, list[_Service]] = {}
+        self._by_public_name: dict[str, list[_Service]] = {}
         self._by_port: dict[str, list[_Service]] = {}
         self._own_hosts: dict[str, set[str]] = {member.name: set() for member in members}
         for service in self.services:
             for host in docker_names.host_names_of(service.stack, service.name, service.model):
                 self._by_host.setdefault(host, []).append(service)
                 self._own_hosts[service.stack].add(host)
+            for host in docker_names.public_names_of(service.model):
+                self._by_public_name.setdefault(host, []).append(service)
             for port in service.published_ports:
                 self._by_port.setdefault(port, []).append(service)
         self._sign_in_services = [each for each in self.services if _sign_in_program(each)]
@@ -248,6 +252,10 @@ class _Graph:
                 self._call(service, target, address.host, reason)
                 if not _WATCHERS.fullmatch(service.program):
                     self._need(service, target, SERVICE, reason)
+        # Such requests go through the proxy, so they are no calls.
+        for host in sorted(sign_in.asked_by_variables(variables_of(service.model))):
+            for target in _nearest_services(service, self._by_public_name.get(host, [])):
+                self._need(service, target, SIGN_IN, f"service {service.name} signs users in at {host}")
 
     def add_written_routes(self, proxy: _Service) -> bool:
         """Apply rules 2 and 4 to the configuration of a proxy. Return whether it names another stack."""
@@ -272,12 +280,15 @@ class _Graph:
         for proxy in proxies:
             by_dialect.setdefault(proxy.label_dialect, []).append(proxy)
         middlewares = self._middlewares(by_dialect.get(_TRAEFIK, []))
+        snippets = self._snippets(by_dialect.get(_CADDY, []))
         for service in self.services:
             for dialect, how in _wanted_dialects(service):
                 for proxy in _proxies_of(service, by_dialect.get(dialect, [])):
                     self._route(proxy, service, "", f"service {service.name} {how}")
                     if dialect == _TRAEFIK:
                         self._add_middlewares(proxy, service, middlewares)
+                    elif dialect == _CADDY:
+                        self._add_snippets(proxy, service, snippets)
 
     def add_assumed_routes(self, proxies: Sequence[_Service]) -> None:
         """Apply rule 3 to these proxies."""
@@ -317,7 +328,23 @@ class _Graph:
                     used += items(value)
         addresses, undefined = sign_in.asked_by_middlewares(used, middlewares)
         asked = self._resolve_all(proxy, addresses) + self._sign_in_named_in(proxy, undefined)
+        for address in sorted(addresses):
+            asked += _nearest_services(proxy, self._by_public_name.get(address.host, []))
         self._add_sign_in(proxy, service, asked, f"a middleware of service {service.name} asks")
+
+    def _snippets(self, caddies: Sequence[_Service]) -> dict[str, str]:
+        """Return Caddy's snippets, from its files and from the labels of all services."""
+        found = sign_in.snippets_in([file for proxy in caddies for file in proxy.files])
+        for service in self.services:
+            found |= sign_in.snippets_in_labels(docker_names.all_labels_of(service.model))
+        return found
+
+    def _add_snippets(self, proxy: _Service, service: _Service, snippets: Mapping[str, str]) -> None:
+        for key, value in docker_names.all_labels_of(service.model).items():
+            if is_for_caddy(key) and key.endswith("import"):
+                snippet = snippets.get(value.partition(" ")[0], "")
+                asked = self._resolve_all(proxy, sign_in.asked_by_site(snippet))
+                self._add_sign_in(proxy, service, asked, f"a snippet of service {service.name} asks")
 
     def _add_sign_in(self, proxy: _Service, service: _Service, asked: Sequence[_Service], who: str) -> None:
         for target in asked:

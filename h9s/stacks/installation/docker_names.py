@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from h9s.compose import Project
+from h9s.compose.conversion.programs import variables_of, words_of
 from h9s.compose.project import Model
 
 _HOST = r"(?P<host>[\w.-]{1,253})"
@@ -66,16 +67,24 @@ def generated_host_names(stack: str, service: str) -> set[str]:
 
 def host_names_of(stack: str, name: str, service: Model) -> set[str]:
     """Return the names under which other services on its networks reach a service."""
-    names = {name, service.get("container_name"), service.get("hostname")}
+    names = {name, service.get("container_name")}
+    # A host name with a domain is mostly the public one of the machine, which others use for their own links.
+    if "." not in (service.get("hostname") or ""):
+        names.add(service.get("hostname"))
     for options in (service.get("networks") or {}).values():
         names.update((options or {}).get("aliases", ()))
     return {each.lower() for each in names if each} | generated_host_names(stack, name)
 
 
-def variables_of(service: Model) -> dict[str, str]:
-    """Return the variables of a service, also those from files."""
-    variables = service.get("file_variables", {}) | service.get("environment", {})
-    return {name: value or "" for name, value in variables.items()}
+def public_names_of(service: Model) -> set[str]:
+    """Return the host names under which a service asks a proxy to offer it."""
+    texts = [variables_of(service).get("VIRTUAL_HOST", "")]
+    for key, value in all_labels_of(service).items():
+        if re.fullmatch(r"caddy(_[0-9]+)?", key):
+            texts.append(value)
+        elif key.startswith("traefik.http.routers.") and key.endswith(".rule"):
+            texts += re.findall(r"Host\(([^)]*)\)", value)
+    return set(re.findall(r"[\w-]{1,63}(?:\.[\w-]{1,63})+", " ".join(texts).lower()))
 
 
 def all_labels_of(service: Model) -> dict[str, str]:
@@ -87,7 +96,7 @@ def all_labels_of(service: Model) -> dict[str, str]:
 def addresses_in_settings(service: Model, labels: Iterable[tuple[str, str]]) -> set[Address]:
     """Return what looks like an address in a service's variables and command, and in these labels."""
     words = [f"{key}={value}" for key, value in (*variables_of(service).items(), *labels)]
-    words += service.get("command") or ()
+    words += words_of(service)
     return addresses_in(" ".join(words))
 
 
@@ -101,8 +110,3 @@ def addresses_in(text: str) -> set[Address]:
 def without_comments(text: str) -> str:
     """Return a configuration file without its comments."""
     return _COMMENT.sub("", text)
-
-
-def program_of(service: Model) -> str:
-    """Return the name of a service's image without its registry, path, tag and digest."""
-    return re.split("[:@]", (service.get("image") or "").rpartition("/")[2])[0].lower()

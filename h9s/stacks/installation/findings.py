@@ -10,6 +10,7 @@ from h9s.api.volumes import host_folders
 from h9s.compose import Project
 from h9s.compose.conversion.context import label_value
 from h9s.compose.project import KeyPath, Model
+from h9s.stacks.installation.configuration import own_file_systems
 from h9s.stacks.installation.dependencies import Member
 from h9s.stacks.members import Stack, Workload, services_in
 
@@ -29,6 +30,8 @@ class Circumstances:
     copied_files: Mapping[str, Sequence[str]] = field(default_factory=dict)
     #: The paths at and below which all machines have the same files.
     shared_paths: Collection[str] = ()
+    #: The types of this machine's file systems, by mount point.
+    file_systems: Mapping[str, str] = field(default_factory=own_file_systems)
 
 
 @dataclass(frozen=True)

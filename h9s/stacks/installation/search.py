@@ -8,6 +8,7 @@
    has Compose files is reported.
 4. A file that another stack includes is a part of that stack, and no stack of its own. So is a file whose
    services another stack extends, unless it has a usual name.
+5. Of stacks with the same name, all but one are read again under another (`namesakes.py`).
 """
 
 from __future__ import annotations
@@ -16,13 +17,14 @@ import glob
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from h9s.compose import Project, default_files, read_project
 from h9s.compose.conversion.traefik.proxy import has_socket
 from h9s.compose.files import read_text, shown
 from h9s.errors import InvalidError
+from h9s.stacks.installation.namesakes import Namesake, choose_names
 
 _MAX_STACKS = 1000
 _MAX_FOLDERS = 100_000
@@ -43,6 +45,8 @@ class Found:
     arguments: Sequence[str]
     project: Project | None
     problem: str = ""
+    #: The name that Docker gives it, if it needs another one because a second stack has that name too.
+    former_name: str = ""
 
 
 def find_stacks(
@@ -52,13 +56,23 @@ def find_stacks(
 
     Raises InvalidError if there is no stack, or too many stacks or folders.
     """
-    search = _Search(root, _Reader(environment, env_files, profiles))
+    reader = _Reader(environment, env_files, profiles)
+    search = _Search(root, reader)
     search.walk()
     if not search.stacks:
         raise InvalidError("\n".join([f"there is no Compose file below {shown(root)}", *search.skipped]))
     unread = _unread_files(search.files_in_usual_folders, search.stacks)
     skipped = search.skipped + [f"{shown(file)}: Compose does not read it by default" for file in unread]
-    return _without_parts(search.stacks), skipped
+    return _with_own_names(_without_parts(search.stacks), reader), skipped
+
+
+def as_namesakes(stacks: Sequence[Found]) -> list[Namesake]:
+    """Return the stacks that could be read, with the names that Docker gives them."""
+    return [
+        Namesake(each.former_name or each.name, os.path.abspath(each.files[0]), each.project)
+        for each in stacks
+        if each.project is not None
+    ]
 
 
 @dataclass(frozen=True)
@@ -72,9 +86,16 @@ class _Reader:
     def read(self, file: Path, name: str = "") -> Found:
         """Return the stack of a file. One that cannot be read is returned with its problem."""
         files = [str(file)]
-        try:
-            if USUAL_NAME.fullmatch(file.name):
+        if USUAL_NAME.fullmatch(file.name):
+            try:
                 files = default_files(file.parent, self.environment)
+            except InvalidError as error:
+                return Found(name or file.parent.name, files, self._arguments(files), None, error.message)
+        return self.read_files(files, name, default_name=file.parent.name)
+
+    def read_files(self, files: Sequence[str], name: str, default_name: str = "") -> Found:
+        """Return the stack of these files. `default_name` is for one that has no `name` and a problem."""
+        try:
             project = read_project(
                 files,
                 environment=self.environment,
@@ -83,7 +104,7 @@ class _Reader:
                 name=name,
             )
         except InvalidError as error:
-            return Found(name or file.parent.name, files, self._arguments(files), None, error.message)
+            return Found(name or default_name, files, self._arguments(files), None, error.message)
         return Found(project.name, files, self._arguments(files), project)
 
     def _arguments(self, files: Sequence[str]) -> list[str]:
@@ -210,6 +231,19 @@ def _without_parts(stacks: Sequence[Found]) -> list[Found]:
             if not USUAL_NAME.fullmatch(os.path.basename(file)):
                 parts.add(file)
     return [stack for stack in stacks if os.path.realpath(stack.files[0]) not in parts]
+
+
+def _with_own_names(stacks: Sequence[Found], reader: _Reader) -> list[Found]:
+    """Apply rule 5. A file is read again because it may use the name, as `${COMPOSE_PROJECT_NAME}`."""
+    new_names = choose_names(as_namesakes(stacks))
+    named = []
+    for stack in stacks:
+        file = os.path.abspath(stack.files[0])
+        if file in new_names:
+            named.append(replace(reader.read_files(stack.files, new_names[file]), former_name=stack.name))
+        else:
+            named.append(stack)
+    return named
 
 
 def name_in(file: Path) -> str:

@@ -20,14 +20,14 @@ from h9s._pb.apps_pb2 import DaemonSet
 from h9s.api.stacks.stack_names import object_name
 from h9s.api.volumes import host_folders, storage
 from h9s.api.volumes.untied_host_folders import names_its_node
+from h9s.compose.conversion.programs import program_of
 from h9s.compose.conversion.traefik.proxy import is_socket
 from h9s.compose.project import Model
 from h9s.stacks.installation.dependencies import machine_names, named_addresses, serves_others
-from h9s.stacks.installation.docker_names import program_of
 from h9s.stacks.installation.findings import Candidate
 from h9s.stacks.members import Workload
 
-ON_EVERY_MACHINE = ("/dev/fuse", "/dev/kmsg", "/dev/net/tun")
+_ON_EVERY_MACHINE = ("/dev/fuse", "/dev/kmsg", "/dev/net/tun")
 #: Labels that every node has, or every server.
 _BUILT_IN_LABELS = ("kubernetes.io/os", "kubernetes.io/arch", storage.HOSTNAME_LABEL)
 #: Programs that only open connections, so that no client has their address.
@@ -93,7 +93,7 @@ def _system_paths(candidate: Candidate, workload: Workload) -> None:
     of_machine = []
     for path in sorted(filter(host_folders.is_system_path, paths)):
         key = candidate.key_of_mount(workload, path)
-        if path.startswith("/dev/") and path not in ON_EVERY_MACHINE and not _COMMON_IN_DEV.fullmatch(path):
+        if path.startswith("/dev/") and path not in _ON_EVERY_MACHINE and not _COMMON_IN_DEV.fullmatch(path):
             candidate.tie(key, f"it needs the device {path}", "give the other machines such a device too")
         elif _SOCKET.fullmatch(path) and not re.search(r"docker|podman|containerd|dbus", path):
             candidate.tie(
@@ -112,7 +112,7 @@ def _system_paths(candidate: Candidate, workload: Workload) -> None:
 
 def _devices(candidate: Candidate, workload: Workload, name: str, service: Model) -> None:
     for index, device in enumerate(service.get("devices", ())):
-        if device["source"] not in ON_EVERY_MACHINE:
+        if device["source"] not in _ON_EVERY_MACHINE:
             candidate.tie(
                 ("services", name, "devices", index),
                 f"it needs the device {device['source']}",

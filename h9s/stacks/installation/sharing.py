@@ -4,7 +4,8 @@
    containers. Here the name does not resolve, so a service that seems to use it loses a function.
 2. Volumes. Docker's stacks share a volume by its name. Claims in two namespaces are two volumes. A volume
    with a device is not affected, since that is the same folder or share for all.
-3. Folders. Each stack gets its own copy of a relative folder, so it misses what another one writes there.
+3. Folders. Each stack gets its own copy of a relative folder, so it misses what another one writes there. So
+   does a stack that mounts the original folder by its absolute path.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from h9s._pb.services_pb2 import Service
 from h9s.api.kinds import ApiObject
 from h9s.api.stacks import stack_labels
 from h9s.api.stacks.stack_names import SHARED_NETWORK
+from h9s.api.volumes import host_folders
 from h9s.compose import Project
 from h9s.compose.files import shown
 from h9s.stacks.installation.docker_names import addresses_in_settings, given_names, prefixed_name
@@ -199,6 +201,27 @@ def _copied_folders(stacks: Sequence[Converted]) -> Iterator[Loss]:
                 " let them all mount it by an absolute path, or use an NFS or SMB share"
             )
             yield Loss(bind.stack.name, project.places.describe(("services", bind.service, "volumes"), text))
+    for stack in stacks:
+        yield from _abandoned_folders(stack, writers)
+
+
+def _abandoned_folders(stack: Converted, writers: _Writers) -> Iterator[Loss]:
+    """Yield a loss for each host folder of a stack that has files which others take into their volumes."""
+    for name, service in stack.project.services.items():
+        for index, mount in enumerate(service.get("volumes", ())):
+            if mount["type"] != "bind" or mount.get("local"):
+                continue
+            path = host_folders.plain(mount["source"])
+            others = (writers.at_or_below(Path(path)) | writers.above(Path(path))) - {stack.name}
+            if others and not host_folders.is_system_path(path):
+                text = (
+                    f"it sees no later changes by {', '.join(sorted(others))} in {path}, because a deploy"
+                    " copies their folders into volumes: a backup of these files goes stale, so let h9s'"
+                    " backups take over"
+                )
+                yield Loss(
+                    stack.name, stack.project.places.describe(("services", name, "volumes", index), text)
+                )
 
 
 def _binds(stack: Converted) -> Iterator[_Bind]:

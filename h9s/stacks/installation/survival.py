@@ -44,7 +44,8 @@ class Survival:
     ties: Sequence[Tie]
     remedies: Sequence[Remedy]
     caveats: Sequence[str]
-    #: The stacks that it needs directly, and those behind them that do not simply survive.
+    #: The stacks that it needs directly, and those behind them that do not simply survive. What a tied stack
+    #: needs is left out, since it cannot change the verdict.
     needs: Sequence[Reliance]
 
     @property
@@ -105,10 +106,13 @@ def _reliances(
             if need.stack in seen:
                 continue
             seen.add(need.stack)
-            to_visit.append(need.stack)
             needed = candidates.get(need.stack)
             if needed is None:
                 reliances.append(Reliance(need, through, TIED, is_refused=True))
-            elif (verdict := _own_verdict(needed)) != SURVIVES or not through:
+                continue
+            verdict = _own_verdict(needed)
+            if verdict != SURVIVES or not through:
                 reliances.append(Reliance(need, through, verdict, remedies=needed.findings.remedies))
+            if verdict != TIED:
+                to_visit.append(need.stack)
     return reliances

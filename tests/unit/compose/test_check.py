@@ -78,10 +78,9 @@ def test_an_empty_folder_is_no_success():
     assert (result.exit_code, "no Compose file" in result.stderr) == (1, True)
 
 
-def test_ports_and_names_of_stacks_are_taken_once():
-    _, stacks = check({f"{each}/compose.yaml": web("ports: ['81:80']") for each in ("a", "b", "old/A")})
+def test_a_port_is_taken_once():
+    _, stacks = check({f"{each}/compose.yaml": web("ports: ['81:80']") for each in "ab"})
     assert "stack a has it" in stacks["b"]["errors"][0]
-    assert "is the stack a too" in run("check").stdout
 
 
 def test_what_stacks_cannot_share_is_lost():
