@@ -55,6 +55,7 @@ nav:
       - install/uninstall.md
   - Compose stacks:
       - stacks/deploy.md
+      - stacks/check.md
       - stacks/updates.md
       - stacks/rehearsals.md
       - stacks/history.md

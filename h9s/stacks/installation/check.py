@@ -54,8 +54,6 @@ class Checked:
     losses: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     prerequisites: list[str] = field(default_factory=list)
-    #: The paths for `--copy-files`.
-    copied_files: Sequence[str] = ()
     #: The other stacks that it connects to.
     calls: Sequence[Call] = ()
     #: Whether it would survive its machine. This is None if it is refused.
@@ -81,7 +79,7 @@ class Checked:
     @property
     def command(self) -> str:
         """The command line of the deploy for which the verdict holds."""
-        copying = ["--copy-files", ",".join(self.copied_files)] if self.copied_files else []
+        copying = ["--copy-files", self.options.copied_files] if self.options.copied_files else []
         return shlex.join([*self.deploy_words, *copying, self.found.name])
 
     @property
@@ -140,7 +138,8 @@ def check_installation(found: Sequence[Found], circumstances: Circumstances | No
     joined_networks = _joined_networks(found)
     socket_uses = {}
     for stack in stacks:
-        stack.copied_files = circumstances.copied_files.get(stack.found.name, ())
+        if copied_files := circumstances.copied_files.get(stack.found.name):
+            stack.options.copied_files = ",".join(copied_files)
         socket_uses[stack] = _choose_options(stack, joined_networks)
 
     in_order = sorted(stacks, key=lambda stack: socket_uses[stack].rank)

@@ -166,14 +166,11 @@ def find_data_ties(candidates: Sequence[Candidate], circumstances: Circumstances
 
 
 def _mounts_of(candidate: Candidate, circumstances: Circumstances) -> list[_Mount]:
-    copied = circumstances.copied_files.get(candidate.stack.name, ())
     mounts = []
     for workload in candidate.workloads:
         for path, is_written in host_folders.mounted_paths(workload.spec.template.spec).items():
             is_shared = any(host_folders.is_inside(path, each) for each in circumstances.shared_paths)
-            if not (
-                is_shared or host_folders.is_shared(path, workload.metadata.annotations) or path in copied
-            ):
+            if not is_shared and not host_folders.is_shared(path, workload.metadata.annotations):
                 mounts.append(_Mount(candidate, workload, path, is_written))
     return mounts
 
@@ -294,6 +291,8 @@ def _offer_copy(candidate: Candidate, paths: Sequence[str], chosen: Sequence[str
     stack = candidate.stack
     words = [*candidate.deploy_words, "--copy-files", ",".join([*chosen, *paths]), stack.name]
     consequence = f"a change to {', '.join(paths)} reaches the stack only with its next deploy"
+    if not all(map(files.disk().exists, paths)):
+        consequence += "; deploy on a machine that has the files"
     remedy = Remedy(COPY_FILES, stack.name, stack.namespace, tuple(paths), shlex.join(words), (), consequence)
     candidate.findings.remedies.insert(0, remedy)
 

@@ -20,7 +20,7 @@ def graph(**stacks):
     """The calls as `{caller: {callee: hosts}}`, and the needs as `{stack: {needed: role}}`."""
     write_stacks(stacks)
     found, _ = find_stacks(Path(), environment={}, env_files=(), profiles=())
-    result = find_dependencies([member_of(each.name, each.project) for each in found])
+    result = find_dependencies([member_of(each.name, each.project) for each in found if each.project])
     calls = {name: {each.callee: each.hosts for each in own} for name, own in result.calls.items() if own}
     needs = {name: {each.stack: each.role for each in own} for name, own in result.needs.items() if own}
     return calls, needs

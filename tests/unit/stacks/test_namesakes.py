@@ -71,5 +71,5 @@ def test_a_caller_that_chooses_one_name_twice_gets_a_refusal():
     write_stacks({"a": PLAIN})
     found, _ = find_stacks(Path(), environment={}, env_files=(), profiles=())
     first, second = check_installation(found * 2)
-    assert (first.survival.verdict, second.survival) == ("survives", None)
+    assert (first.verdict, second.verdict, second.survival) == ("runs", "refused", None)
     assert "is the stack a too" in second.refusals[0]

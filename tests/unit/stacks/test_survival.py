@@ -6,8 +6,10 @@ import shlex
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from h9s.api.volumes import folder_adoption
+from h9s.cli.commands.volume import move_claim
 from h9s.cli.root import howbectl
 from h9s.controllers.volumes.classes import replicated_class
 from h9s.stacks.installation.findings import Circumstances
@@ -135,6 +137,13 @@ def test_what_this_machine_has_decides_whether_a_path_is_a_file():
     ]
 
 
+def test_the_offered_deploy_leaves_no_host_path():
+    write({"host/ca.pem": "certificate"})
+    (command,) = commands(reported(a=mounting(f"{Path.cwd()}/host/ca.pem:/c:ro"))["a"])
+    manifests = CliRunner().invoke(howbectl, [*shlex.split(command)[1:], "--print"]).stdout
+    assert ("kind: Deployment" in manifests, "hostPath" in manifests) == (True, False)
+
+
 def test_a_file_that_no_secret_can_hold_cannot_travel():
     write({"host/geo.db": b"x" * (2**20 + 1)})
     (tie,) = checked(a=mounting(f"{Path.cwd()}/host/geo.db:/g:ro"))["a"].survival.ties
@@ -217,17 +226,19 @@ def test_a_port_that_a_stack_publishes_is_on_every_machine():
 
 
 def test_what_a_caller_knows_changes_the_verdict():
-    keys = {"pull_policy": "never", "volumes": ["/srv/ca.pem:/c:ro", "/pool/a:/a", "/nas/a:/n"]}
+    write({"host/ca.pem": "certificate"})
+    file = f"{Path.cwd()}/host/ca.pem"
+    keys = {"pull_policy": "never", "volumes": [f"{file}:/c:ro", "/pool/a:/a", "/nas/a:/n"]}
     known = Circumstances(
         with_loaded_images=["a"],
-        copied_files={"a": ["/srv/ca.pem"]},
+        copied_files={"a": [file]},
         shared_paths=["/pool"],
         file_systems={"/": "ext4", "/nas": "nfs4"},
     )
     result = checked(known, a=stack(app=keys))["a"]
     assert result.survival.verdict == "survives"
     assert "all machines must mount" in result.survival.caveats[0]
-    assert result.command.endswith("--copy-files /srv/ca.pem a")
+    assert result.command.endswith(f"--copy-files {file} a")
 
 
 def test_a_folder_with_a_disk_mounted_in_it_cannot_be_moved():
@@ -258,11 +269,9 @@ def test_volume_move_takes_each_offered_command_and_has_no_objection():
         a=mounting("/srv/apps/a:/d", "/srv/apps/a/b:/b", "/opt/a:/o:ro"), backup=mounting("/srv/apps:/s:ro")
     )
     workloads = [each for result in stacks.values() for each in result.conversion.objects]
-    root = howbectl.make_context("howbectl", ["volume"])
-    move = howbectl.get_command(root, "volume").get_command(root, "move")
     assert len(stacks["a"].survival.remedies) == 2
     for remedy in stacks["a"].survival.remedies:
-        options = move.make_context("move", shlex.split(remedy.command)[3:], parent=root).params
+        options = move_claim.make_context("move", shlex.split(remedy.command)[3:]).params
         adoption = folder_adoption.examine(options["claim"], stack="a", namespace="a", workloads=workloads)
         assert adoption.refusal(options["hide_from"]) == ""
 
