@@ -255,7 +255,9 @@ def _judge_adoption(mount: _Mount, all_mounts: _Mounts) -> None:
         cause = f"{folder} cannot be moved while {adoption.blockers[0].who} mounts it with several pods"
         candidate.tie(mount.key, cause, f"use a named volume, or {_USE_A_SHARE}")
         return
-    move = _move(mount, adoption.stacks_to_name, backups={each.stack for each in above if each.is_backup})
+    backups = {each.stack for each in above if each.is_backup}
+    is_written = any(each.is_written for each in all_mounts.inside(folder))
+    move = _move(mount, adoption.stacks_to_name, backups, is_written=is_written)
     if working := [each for each in above if not each.looks_on and not each.is_of_system]:
         others = _stacks(each.stack for each in working)
         candidate.tie(
@@ -267,11 +269,16 @@ def _judge_adoption(mount: _Mount, all_mounts: _Mounts) -> None:
         candidate.findings.remedies.append(move)
 
 
-def _move(mount: _Mount, hide_from: Sequence[str], backups: set[str]) -> Remedy:
+def _move(mount: _Mount, hide_from: Sequence[str], backups: set[str], *, is_written: bool) -> Remedy:
     """Return the move of a folder. `backups` are the stacks whose backup jobs see it."""
     stack = mount.candidate.stack
     words = ["howbectl", "volume", "move", "-n", stack.namespace, mount.path, "--class", "replicated"]
     consequences = []
+    if not is_written:
+        # Something else must fill a folder that is only read, as certbot does.
+        consequences.append(
+            f"the stack will not see what programs of the machine write to {mount.path} later"
+        )
     if hide_from:
         words += ["--hide-from", ",".join(hide_from)]
         consequences.append(f"{_stacks(hide_from)} will see only the old files, and no later change")

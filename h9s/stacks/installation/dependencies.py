@@ -84,7 +84,10 @@ class Need:
 
 @dataclass(frozen=True)
 class Dependencies:
-    """What each stack calls and needs directly, by the stack's name. Every stack has an entry in both."""
+    """What each stack calls and needs directly, by the stack's name. Every stack has an entry in both.
+
+    A stack that is needed in two roles is listed twice.
+    """
 
     calls: dict[str, list[Call]]
     needs: dict[str, list[Need]]
@@ -232,7 +235,8 @@ class _Graph:
         self._sign_in_services = [each for each in self.services if _sign_in_program(each)]
         #: By caller and callee: the host names, and the first reason.
         self._calls: dict[str, dict[str, tuple[set[str], str]]] = {member.name: {} for member in members}
-        self._needs: dict[str, dict[str, Need]] = {member.name: {} for member in members}
+        #: By the stack that needs, and then by the needed stack and its role.
+        self._needs: dict[str, dict[tuple[str, str], Need]] = {member.name: {} for member in members}
 
     def result(self) -> Dependencies:
         calls = {}
@@ -241,7 +245,7 @@ class _Graph:
                 Call(callee, tuple(sorted(hosts)), reason)
                 for callee, (hosts, reason) in sorted(callees.items())
             ]
-        needs = {stack: [found[name] for name in sorted(found)] for stack, found in self._needs.items()}
+        needs = {stack: [found[key] for key in sorted(found)] for stack, found in self._needs.items()}
         return Dependencies(calls, needs)
 
     def add_named_services(self, service: _Service) -> None:
@@ -389,7 +393,7 @@ class _Graph:
 
     def _need(self, service: _Service, needed: _Service, role: str, reason: str) -> None:
         if service.stack != needed.stack:
-            self._needs[service.stack].setdefault(needed.stack, Need(needed.stack, role, reason))
+            self._needs[service.stack].setdefault((needed.stack, role), Need(needed.stack, role, reason))
 
 
 def _sign_in_program(service: _Service) -> str:

@@ -2,7 +2,8 @@
 
 1. The rules in `service_ties.py` and `data_ties.py` find each stack's own *ties*, and the *remedies*, which
    are commands that remove a tie.
-2. A stack also depends on the stacks that it needs (`dependencies.py`), and on those that they need.
+2. A stack also depends on the stacks that it needs (`dependencies.py`), and on those that they need in
+   order to serve it.
 3. It is TIED if one of all these stacks has a tie, or is refused and so stays with Docker. Otherwise it
    survives AFTER_COMMANDS if one of them has a remedy. Otherwise it SURVIVES.
 """
@@ -14,11 +15,14 @@ from dataclasses import dataclass
 
 from h9s._pb.services_pb2 import Service
 from h9s.stacks.installation.data_ties import find_data_ties
-from h9s.stacks.installation.dependencies import Need
+from h9s.stacks.installation.dependencies import PROXY, SERVICE, SIGN_IN, Need
 from h9s.stacks.installation.findings import Candidate, Circumstances, Remedy, Tie
 from h9s.stacks.installation.service_ties import find_service_ties
 
 SURVIVES, AFTER_COMMANDS, TIED = "survives", "after-commands", "tied"
+#: For each role of a needed stack, which of its own needs matter to those that need it. A database serves its
+#: clients without the proxy in front of its web page, and a proxy works without its dashboard's sign-in.
+_PASSED_ON = {SERVICE: (SERVICE,), PROXY: (SERVICE, PROXY), SIGN_IN: (SERVICE, PROXY, SIGN_IN)}
 
 
 @dataclass(frozen=True)
@@ -97,22 +101,23 @@ def _reliances(
     start: str, needs: Mapping[str, Sequence[Need]], candidates: Mapping[str, Candidate]
 ) -> list[Reliance]:
     """Return `Survival.needs` for a stack, the nearest first. Stacks may need each other in a cycle."""
-    reliances = []
-    seen = {start}
-    to_visit = [start]
-    for name in to_visit:
-        through = "" if name == start else name
-        for need in needs[name]:
-            if need.stack in seen:
-                continue
-            seen.add(need.stack)
-            needed = candidates.get(need.stack)
-            if needed is None:
-                reliances.append(Reliance(need, through, TIED, is_refused=True))
-                continue
-            verdict = _own_verdict(needed)
-            if verdict != SURVIVES or not through:
-                reliances.append(Reliance(need, through, verdict, remedies=needed.findings.remedies))
-            if verdict != TIED:
-                to_visit.append(need.stack)
-    return reliances
+    reliances: dict[str, Reliance] = {}
+    seen: set[tuple[str, str]] = set()
+    to_visit = [("", need) for need in needs[start]]
+    for through, need in to_visit:
+        if need.stack == start or (need.stack, need.role) in seen:
+            continue
+        seen.add((need.stack, need.role))
+        needed = candidates.get(need.stack)
+        if needed is None:
+            reliances.setdefault(need.stack, Reliance(need, through, TIED, is_refused=True))
+            continue
+        verdict = _own_verdict(needed)
+        if verdict != SURVIVES or not through:
+            reliance = Reliance(need, through, verdict, remedies=needed.findings.remedies)
+            reliances.setdefault(need.stack, reliance)
+        if verdict != TIED:
+            to_visit += [
+                (need.stack, each) for each in needs[need.stack] if each.role in _PASSED_ON[need.role]
+            ]
+    return list(reliances.values())

@@ -220,6 +220,24 @@ def test_a_tie_passes_through_a_chain_and_a_cycle_of_needs():
     assert "stack b, which it depends on, needs a service in stack c, which is tied" in printed()
 
 
+def test_a_stack_does_not_need_what_only_the_web_pages_of_its_proxy_and_database_need():
+    guarded = ROUTED | {"labels": [*ROUTED["labels"], "traefik.http.routers.r.middlewares=ask"]}
+    ask = "traefik.http.middlewares.ask.forwardauth.address=http://sso"
+    stacks = reported(
+        auth=stack(sso={"labels": [ask], "devices": ["/dev/tpm0"]}, shared="net"),
+        proxy=stack(t=TRAEFIK | guarded, shared="net"),
+        data=stack(db={}, admin=guarded, shared="net"),
+        blog=stack(app=ROUTED | {"environment": ["DB_HOST=db"]}, shared="net"),
+    )
+    assert verdicts(stacks) == {"auth": "tied", "proxy": "tied", "data": "tied", "blog": "survives"}
+
+
+def test_the_move_of_a_folder_that_is_only_read_says_that_it_goes_stale():
+    reported(a=mounting("/etc/letsencrypt:/certs:ro", "/srv/a:/a"))
+    assert printed().count("but: ") == 1
+    assert "will not see what programs of the machine write to /etc/letsencrypt" in printed()
+
+
 def test_a_port_that_a_stack_publishes_is_on_every_machine():
     shop = stack(app=GATEWAY | {"environment": ["DB=host.docker.internal:5432"]})
     assert verdicts(reported(shop=shop, data=stack(db={"ports": ["5432:5432"]})))["shop"] == "survives"
