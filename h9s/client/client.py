@@ -53,7 +53,7 @@ PAGE_SIZE = 500
 _CONVERT_SECONDS = 40.0
 #: The timeout of `plan`. It is longer than the apiserver's own limit for a plan.
 _PLAN_SECONDS = 90.0
-#: The timeout of `find_folders`. A node may have to wait for a disk to spin up.
+#: The timeout of `find_folders` and `find_in_docker`. A node may have to wait for a disk to spin up.
 _FIND_SECONDS = 60.0
 
 
@@ -520,6 +520,15 @@ class Client:
         request = host_folders_pb2.FindFoldersRequest(namespace=namespace, pods=pods)
         return await self._calls.call_leader(
             methods.FIND_FOLDERS, request, timeout=_FIND_SECONDS, patient=True
+        )
+
+    async def find_in_docker(
+        self, request: host_folders_pb2.FindInDockerRequest
+    ) -> host_folders_pb2.FindInDockerResponse:
+        """Return a project's volumes in the Docker of each node, and the foreign containers on its folders.
+        Raises UnsupportedError while the leader is of the previous release."""
+        return await self._calls.call_leader(
+            methods.FIND_IN_DOCKER, request, timeout=_FIND_SECONDS, patient=True
         )
 
     async def find_proxies(self, namespace: str, stack: str) -> docker_view_pb2.FindProxiesResponse:

@@ -87,6 +87,8 @@ class Project:
     unset: frozenset[str] = frozenset()
     #: Whether the user or a file has chosen the name. If not, it is that of the folder.
     is_named: bool = True
+    #: The names that it has under Compose without `-p`: from its files or folder, and from its variables.
+    compose_names: frozenset[str] = frozenset()
     #: The Compose files in the order in which they were merged, and the profiles that were chosen.
     files: Sequence[str] = ()
     profiles: frozenset[str] = frozenset()

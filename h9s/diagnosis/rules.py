@@ -14,6 +14,7 @@ from h9s.api.objects import controller_of
 from h9s.api.stacks.rehearsals import is_rehearsal
 from h9s.diagnosis import limits, network, volumes, workloads
 from h9s.diagnosis.deletion import of_deleted
+from h9s.diagnosis.foreign_containers import with_foreign_containers
 from h9s.diagnosis.full_volumes import with_full_claims
 from h9s.diagnosis.host_folders import folder_problem, missing_folder, partial_push
 from h9s.diagnosis.maintenance import of_maintenance
@@ -77,7 +78,8 @@ def state_of(obj: ApiObject, snapshot: Snapshot) -> Verdict:
 
 def _diagnose(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     if isinstance(obj, Pod):
-        return with_full_claims(of_pod(obj, snapshot), [obj], snapshot)
+        verdict = with_full_claims(of_pod(obj, snapshot), [obj], snapshot)
+        return with_foreign_containers(verdict, [obj], snapshot)
     # All custom kinds share one Python class, so class and name would not tell their objects apart.
     key = obj.metadata.uid if isinstance(obj, CustomObject) else identity_of(obj)
     return snapshot.remembered(key, lambda: _judge(obj, snapshot))
@@ -130,6 +132,7 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict:
         verdict = with_full_claims(verdict, pods, snapshot)
         if verdict.level == "ok":
             verdict = workloads.rolled_back(obj) or verdict
+        verdict = with_foreign_containers(verdict, pods, snapshot)
     if verdict.is_unwell and not verdict.next_step:
         return verdict._replace(next_step=look_closer(obj))
     return verdict

@@ -22,6 +22,7 @@ from h9s._pb.core_pb2 import Event, Node, Pod
 from h9s._pb.networking_pb2 import Ingress
 from h9s.api.details import NO_DETAILS, Details
 from h9s.api.kinds import ApiObject, M, kind_of
+from h9s.api.stacks import foreign_containers
 from h9s.api.stacks.stack_labels import PROXY, is_proxy
 from h9s.diagnosis.verdict import Verdict, condition
 from h9s.presentation.columns.events import event_order
@@ -363,6 +364,8 @@ def _terms(obj: ApiObject, namespace: str, *, by_label: bool) -> set[object]:
         terms.update([(cls, namespace, ("label", key, labels[key])) for key in labels])
     if is_proxy(obj.metadata):
         terms.add((cls, "", (PROXY,)))
+    if isinstance(obj, Node) and obj.metadata.annotations.get(foreign_containers.ANNOTATION):
+        terms.add((cls, "", (foreign_containers.ANNOTATION,)))
     if isinstance(obj, Ingress):
         terms.update(
             (cls, where, ("host", rule.host)) for rule in obj.spec.rules for where in ("", namespace)

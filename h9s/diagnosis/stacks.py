@@ -18,13 +18,13 @@ from h9s.api.stacks.stack_labels import MODE, SERVICE_LABEL, STACK_LABEL, ended_
 from h9s.api.stacks.stopped_services import is_stopped
 from h9s.api.volumes import snapshot_groups, snapshots
 from h9s.api.workloads import pods
-from h9s.diagnosis import rollouts
+from h9s.diagnosis import foreign_containers, rollouts
 from h9s.diagnosis.pods import delay_of, stale_ready_count
 from h9s.diagnosis.refused_updates import refusal_of
 from h9s.diagnosis.rules import diagnose, listed_objects
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.syncs import origin_of
-from h9s.diagnosis.verdict import State, Subject, Verdict, listed, look_closer, worst
+from h9s.diagnosis.verdict import State, Subject, Verdict, listed, look_closer, subject_of, worst
 from h9s.diagnosis.workloads import of_held_rollout, rolled_back
 from h9s.errors import NotFoundError, RefusedError
 
@@ -96,7 +96,11 @@ def _of_members(stack: Subject, snapshot: Snapshot) -> Verdict:
     first = worst([Verdict("ok", "Up"), *sorted(verdicts, key=lambda each: each.is_dependent)])
     if first.level == "ok":
         first = _at_rest(stack, workloads, snapshot) or first
-    return first._replace(evidence=(*states, *first.evidence))
+    # Only the first verdict keeps its evidence, but the foreign containers of all services are to be named.
+    others = (each for each in workloads if subject_of(each) not in first.chain)
+    own = [pod for each in others for pod in _own_pods(each, snapshot)]
+    remarks = map(str, foreign_containers.of_pods(own, snapshot))
+    return first._replace(evidence=(*states, *first.evidence, *remarks))
 
 
 def _at_rest(stack: Subject, workloads: Sequence[Workload], snapshot: Snapshot) -> Verdict | None:

@@ -41,6 +41,7 @@ from h9s.kubelet.nodes.join import config_path, join, read_token
 from h9s.kubelet.nodes.reset import remove_all_pods, remove_all_volumes
 from h9s.kubelet.nodes.restored_cluster import follow_restores
 from h9s.kubelet.replication.host import detach_all
+from h9s.kubelet.runtime.foreign import ForeignObjects
 from h9s.kubelet.runtime_choice import ChosenRuntime, open_runtime
 from h9s.kubelet.saved_logs.folder import SAVED_LOGS, SavedLogFolder
 from h9s.kubelet.saved_logs.service import SavedLogsServer
@@ -178,13 +179,14 @@ async def _serve(
             settings=settings,
             network=chosen.network,
             image_store=chosen.image_store,
+            foreign=chosen.foreign,
             read_gauges=gauges.read,
         )
         if warning:
             logger.warning("%s", warning)
             howbelet.context.recorder.record(howbelet.context.node, "Warning", "MetricsPortTaken", warning)
         reports = NodeReports(howbelet.context, chosen.info, howbelet.known_pods, howbelet.usage)
-        server = await _start_server(howbelet, reports)
+        server = await _start_server(howbelet, reports, chosen.foreign)
         # The cluster's label on the containers must stay the same when a CA is replaced. `on_change` stores
         # the new CAs with the label, so that the next start recognizes the cluster.
         renewal = CertificateRenewal(
@@ -219,7 +221,9 @@ async def _serve(
             await stop(server)
 
 
-async def _start_server(howbelet: Howbelet, reports: NodeReports) -> grpc.aio.Server:
+async def _start_server(
+    howbelet: Howbelet, reports: NodeReports, foreign: ForeignObjects | None
+) -> grpc.aio.Server:
     """Serve the apiservers and the other nodes."""
     context, images = howbelet.context, howbelet.loaded_images
     client = context.client
@@ -251,6 +255,7 @@ async def _start_server(howbelet: Howbelet, reports: NodeReports) -> grpc.aio.Se
         address=format_address(settings.address, settings.port),
         config=lambda: client.config,
         others=[service.add_to for service in others],
+        foreign=foreign,
     )
 
 

@@ -54,6 +54,7 @@ from h9s.kubelet.network.network_syncer import NetworkSyncer
 from h9s.kubelet.network.path_probe import PathProbe
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.nodes.engine_watch import EngineWatch
+from h9s.kubelet.nodes.foreign_watch import ForeignWatch
 from h9s.kubelet.nodes.node_status import NodeStatusManager, allocatable
 from h9s.kubelet.pod_workers.endpoint_withdrawal import ApiEndpointWithdrawals
 from h9s.kubelet.pod_workers.run_options_generator import RunOptionsGenerator
@@ -63,6 +64,7 @@ from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.replication.host import ReplicationHost
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.replication.users import VolumeUsers
+from h9s.kubelet.runtime.foreign import ForeignObjects
 from h9s.kubelet.runtime.interface import ImagePullError, Runtime, RuntimeFailureError, RuntimeInfo
 from h9s.kubelet.runtime.observed import ObservedPod
 from h9s.kubelet.saved_logs.folder import SAVED_LOGS, SavedLogFolder
@@ -108,6 +110,7 @@ class Howbelet:
         settings: HowbeletSettings,
         network: PodNetwork | None = None,
         image_store: ImageStore | None = None,
+        foreign: ForeignObjects | None = None,
         read_gauges: Callable[[], Reading] | None = None,
         disk: Executor | None = None,
     ) -> None:
@@ -115,7 +118,8 @@ class Howbelet:
 
         `network` connects the pods; if it is None, the runtime does. Without `image_store`, no image is
         pinned, kept for a failover or removed. `read_gauges` measures the machine; without it, no pod is
-        evicted. `disk` writes checkpoints and saved logs, in order.
+        evicted. `disk` writes checkpoints and saved logs, in order. With `foreign`, the node reports the
+        containers of the engine's other users.
         """
         self._runtime, self._clock, self._settings = runtime, clock, settings
         #: This is set once workers may run.
@@ -147,6 +151,11 @@ class Howbelet:
         self._pods = PodWorkers(self.context)
         self._workers = self._pods.by_uid
         self._build_node(network)
+        self._foreign: ForeignWatch | None = None
+        if foreign is not None:
+            self._foreign = ForeignWatch(
+                foreign, self.desired, wake=self._pods.wake, on_annotation=self._node.refresh
+            )
         self._build_network(network)
         self._build_replication()
         self._build_pod_inputs(connects=network is not None)
@@ -208,7 +217,10 @@ class Howbelet:
         self._volume_users = users = VolumeUsers(self.context, self._workers)
         host = ReplicationHost(self.context, kill=users.kill, on_offer=self._node.refresh)
         self._replication = ReplicationManager(self.context, host, users)
-        self._node.annotations = lambda: {replication.NODE_OFFER: host.offer.annotation()}
+        self._node.annotations = lambda: {
+            replication.NODE_OFFER: host.offer.annotation(),
+            **(self._foreign.annotations if self._foreign is not None else {}),
+        }
 
     def _build_pod_inputs(self, *, connects: bool) -> None:
         """Build the parts that provide what pods get from outside their specs. `connects` says that the
@@ -412,6 +424,8 @@ class Howbelet:
             group.create_task(self._pods.follow_runtime(), name="runtime events")
             group.create_task(self._resync(group), name="resync")
             group.create_task(self._engine.run(), name="engine")
+            if self._foreign is not None:
+                group.create_task(self._foreign.run(), name="foreign containers")
             if self._probe is not None:
                 group.create_task(self._probe.run(), name="path probe")
             if self._snapshots is not None:
@@ -487,6 +501,8 @@ class Howbelet:
     def _on_pod_change(self, uid: str) -> None:
         self._run_options.touch(uid)
         self._pods.wake(uid)
+        if self._foreign is not None:
+            self._foreign.note_pod(uid)
 
     def _has_known_status(self, pod: core_pb2.Pod) -> bool:
         """Return whether a pod's status is the one that its worker has reported, so that the worker need not
@@ -535,6 +551,7 @@ class Howbelet:
             image_pins=self._image_pins,
             save_log=self.saved_logs.save,
             on_observed=self._on_observed,
+            foreign_containers=self._foreign.of_pod if self._foreign is not None else lambda _: None,
             admit=self._evictions.admit if self._evictions is not None else lambda *_: None,
         )
 

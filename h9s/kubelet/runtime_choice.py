@@ -7,7 +7,7 @@ import logging
 import os
 import tempfile
 from collections.abc import Awaitable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from h9s.clock import Clock
@@ -15,6 +15,7 @@ from h9s.concurrency.time_limit import time_limit
 from h9s.errors import UsageError
 from h9s.kubelet.docker.client import ADDRESS_SCHEMES, DockerClient
 from h9s.kubelet.docker.engine import recall
+from h9s.kubelet.docker.foreign import DockerForeignObjects
 from h9s.kubelet.docker.labels import Owner
 from h9s.kubelet.docker.runtime import DockerRuntime
 from h9s.kubelet.images.garbage_collection import ImageStore
@@ -22,6 +23,7 @@ from h9s.kubelet.kernel.cgroups import PodsCgroup
 from h9s.kubelet.network.availability import unavailable_reason
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.process.runtime import ProcessRuntime
+from h9s.kubelet.runtime.foreign import ForeignObjects
 from h9s.kubelet.runtime.interface import Runtime, RuntimeFailureError, RuntimeInfo, RuntimeUnavailableError
 
 logger = logging.getLogger(__name__)
@@ -46,6 +48,8 @@ class ChosenRuntime:
     image_store: ImageStore | None = None
     #: This is None if the kernel sets no limit for all pods together.
     pods_cgroup: PodsCgroup | None = None
+    #: This is None if the runtime has no other users.
+    foreign: ForeignObjects | None = None
 
 
 async def open_runtime(
@@ -101,8 +105,9 @@ async def open_runtime(
             raise UsageError(f"pods of this node could not reach other nodes: {why_no_network}")
         network = None if why_no_network else PodNetwork(cluster=cluster, node=node_name, clock=clock)
         try:
+            engine = DockerClient(address, clock=clock)
             runtime = DockerRuntime(
-                DockerClient(address, clock=clock),
+                engine,
                 owner=owner,
                 clock=clock,
                 allow_cached_images=allow_cached_images,
@@ -117,6 +122,7 @@ async def open_runtime(
             else:
                 preparing = runtime.prepare()
             chosen = await _prepare_docker(runtime, preparing, network, reason)
+            chosen = replace(chosen, foreign=DockerForeignObjects(engine))
             if why_no_network:
                 logger.warning(
                     "the Docker Engine connects pods, so they only reach pods of this machine: %s",

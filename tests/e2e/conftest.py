@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -57,3 +59,13 @@ def docker_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCl
         yield start(state_dir, runtime="docker").cluster
     finally:
         take_down(Layout(state_dir))
+
+
+@pytest.fixture
+def compose_command() -> list[str]:
+    if command := shlex.split(os.environ.get("H9S_COMPOSE", "")):
+        return command
+    reason = "needs Docker Compose: scripts/test provides it, or name its command in H9S_COMPOSE"
+    if os.environ.get("CI") == "true":
+        pytest.fail(reason, pytrace=False)
+    pytest.skip(reason)

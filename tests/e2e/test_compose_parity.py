@@ -5,8 +5,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import os
-import shlex
 import shutil
 import subprocess
 import uuid
@@ -263,16 +261,6 @@ class H9s(Side):
             return "" if answer == (200, page) else str(answer)
 
         await until(difference, f"{page!r} from the Ingress at {path}", interval=0.2)
-
-
-@pytest.fixture
-def compose_command() -> list[str]:
-    if command := shlex.split(os.environ.get("H9S_COMPOSE", "")):
-        return command
-    reason = "needs Docker Compose: scripts/test provides it, or name its command in H9S_COMPOSE"
-    if os.environ.get("CI") == "true":
-        pytest.fail(reason, pytrace=False)
-    pytest.skip(reason)
 
 
 def show_volumes_to_compose_1(engine: docker.DockerClient, name: str) -> None:

@@ -33,7 +33,8 @@ METHODS = {
     **dict.fromkeys(("Commit", "CommitStream", "Evict", "Convert"), Method()),
     **dict.fromkeys(("Logs", "Exec", "Attach", "PortForward", "InspectNode"), Method()),
     **dict.fromkeys(("FindSavedLogs", "ReadSavedLog"), Method()),
-    **dict.fromkeys(("Usage", "UsageHistory", "Plan", "FindFolders", "FindProxies"), Method()),
+    **dict.fromkeys(("Usage", "UsageHistory", "Plan", "FindProxies"), Method()),
+    **dict.fromkeys(("FindFolders", "FindInDocker"), Method()),
     **dict.fromkeys(("Resolve", "Revisions", "Diff", "ReviewSelf"), Method()),
     **dict.fromkeys(("Certificates", "RenewCertificate", "AnnounceGateway"), Method(for_gateways=True)),
     # The service Access: its handlers check permissions themselves.

@@ -1,10 +1,12 @@
-"""The HostFolders service: a deploy asks it which machines have the folders of a stack."""
+"""The HostFolders service: a deploy asks it which machines have the folders of a stack, and what their
+Docker has of its project."""
 
 from __future__ import annotations
 
 import asyncio
 import copy
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 import grpc
@@ -15,6 +17,8 @@ from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.host_folders_pb2 import (
     FindFoldersRequest,
     FindFoldersResponse,
+    FindInDockerRequest,
+    FindInDockerResponse,
     HostFolder,
     LookAtFoldersRequest,
     NodeFolders,
@@ -30,11 +34,12 @@ from h9s.apiserver.admission.security.policy import PRIVILEGED, policy_of
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import POD
+from h9s.apiserver.nodes import docker_search
 from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels
 from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
 from h9s.apiserver.stored_objects import DecodedObjects, find
 from h9s.client import operations
-from h9s.errors import TooLargeError, UnavailableError
+from h9s.errors import AdmissionError, ForbiddenError, InvalidError, TooLargeError, UnavailableError
 from h9s.pki import Identity
 from h9s.placement import node_affinity
 from h9s.placement.volume_matching import node_affinity_terms
@@ -88,6 +93,35 @@ class HostFoldersService(Service, host_folders_pb2_grpc.HostFoldersServicer):
         adopting = [claim for claim in others if _has_adopted(claim, view)]
         adopted = {path for claim in adopting for path in _overlapping(paths, claim)}
         return FindFoldersResponse(nodes=answers, shared_paths=shared, adopted_paths=sorted(adopted))
+
+    @grpc_method
+    async def FindInDocker(
+        self, request: FindInDockerRequest, caller: Identity, context: ServicerContext
+    ) -> FindInDockerResponse:
+        """Return what the Docker of each node has of a project, as far as the caller may know it."""
+        creation = Attributes.of_kind("create", kind_of(PersistentVolumeClaim), request.namespace)
+        await self.authorize(caller, creation, context)
+        docker_search.require_valid(request)
+        view = await self.current_view(context)
+        answers = await docker_search.ask_nodes(self.channels, DecodedObjects(Node).at(view), request)
+        if answers and not await self._may_see_machines(request.namespace, caller, view, context):
+            answers = docker_search.without_details(answers)
+        return FindInDockerResponse(nodes=answers)
+
+    async def _may_see_machines(
+        self, namespace: str, caller: Identity, view: View, context: ServicerContext
+    ) -> bool:
+        """Return whether the caller may inspect nodes, or could look at them through a pod."""
+        with suppress(ForbiddenError):
+            await self.authorize(caller, Attributes("get", "", "nodes", "proxy"), context)
+            return True
+        try:
+            await self._require_admitted(
+                docker_search.pod_that_sees_machine(), namespace, caller, view, context
+            )
+        except (ForbiddenError, AdmissionError, InvalidError):
+            return False
+        return True
 
     async def _require_admitted(
         self, pod: Pod, namespace: str, caller: Identity, view: View, context: ServicerContext

@@ -86,6 +86,9 @@ REVISIONS = _rpc(history_pb2.RevisionsRequest, history_pb2.RevisionsResponse)
 DIFF = _rpc(history_pb2.DiffRequest, history_pb2.DiffResponse)
 PLAN = _rpc(plans_pb2.PlanRequest, plans_pb2.PlanResponse)
 FIND_FOLDERS = _rpc(host_folders_pb2.FindFoldersRequest, host_folders_pb2.FindFoldersResponse)
+FIND_IN_DOCKER = _rpc(
+    host_folders_pb2.FindInDockerRequest, host_folders_pb2.FindInDockerResponse, name="FindInDocker"
+)
 FIND_PROXIES = _rpc(docker_view_pb2.FindProxiesRequest, docker_view_pb2.FindProxiesResponse)
 READ_DOCKER_VIEW = _rpc(docker_view_pb2.ReadDockerViewRequest, docker_view_pb2.DockerView)
 STATUS = _rpc(cluster_pb2.ClusterStatusRequest, cluster_pb2.ClusterStatusResponse)

@@ -77,13 +77,15 @@ def read_project(
     if isinstance(files[0], _NamedFile) and not env_files:
         environment = _variables(environment, (), files[0].named_in, warnings)
     variables = {**(kept or {}), **_variables(environment, env_files, directory, warnings)}
-    name = name or variables.get(PROJECT_NAME, "")
+    name_in_variable = variables.get(PROJECT_NAME, "")
+    name = name or name_in_variable
     variables[PROJECT_NAME] = name or directory.name
     active = set(profiles) or {part.strip() for part in variables.get("COMPOSE_PROFILES", "").split(",")}
     loader = Loader(active, stdin, warnings)
-    return _recorded_project(
+    project = _recorded_project(
         loader, [str(file) for file in files], directory, variables, name, directory.name
     )
+    return replace(project, compose_names=project.compose_names | {name_in_variable})
 
 
 def read_with_variables(
@@ -191,6 +193,7 @@ def _project(
         frozenset(loader.extended.difference(map(disk().real_path, files))),
         frozenset(name for name, _, _ in loader.unset(inactive)),
         is_named=bool(name or name_in_file),
+        compose_names=frozenset({compose_name}),
         lacking=lacking,
     )
 

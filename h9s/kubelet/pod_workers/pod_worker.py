@@ -36,7 +36,7 @@ from h9s.kubelet.probes.desired_probes import desired_probes
 from h9s.kubelet.probes.manager import ProbeManager
 from h9s.kubelet.runtime.interface import RuntimeFailureError
 from h9s.kubelet.runtime.observed import UNHEALTHY, ObservedPod, PodIdentity
-from h9s.kubelet.status.pod_status import pod_status
+from h9s.kubelet.status.pod_status import pod_status, set_foreign_containers
 from h9s.kubelet.status.termination_messages import TerminationMessages
 
 logger = logging.getLogger(__name__)
@@ -334,6 +334,8 @@ class PodWorker:
             runtime_name=self._context.runtime.name,
             now=now,
         )
+        if (foreign := self._context.foreign_containers(self.uid)) is not None:
+            set_foreign_containers(status, foreign, now)
         self._context.statuses.report(pod, status)
         if self._is_resizing and conditions.get(status.conditions, resize.IN_PROGRESS) is None:
             self._is_resizing = False

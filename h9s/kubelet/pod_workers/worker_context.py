@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
 from h9s._pb import core_pb2
+from h9s._pb.meta_pb2 import ForeignContainer
 from h9s.clock import Clock
 from h9s.kubelet.context import PodEventRecorder
 from h9s.kubelet.images.pins import ImagePins
@@ -62,5 +63,7 @@ class WorkerContext:
     save_log: Callable[[core_pb2.Pod, ObservedContainer], Awaitable[None]] | None = None
     #: Called with each observation of a pod.
     on_observed: Callable[[ObservedPod], None] = lambda _: None
+    #: Returns the foreign containers on the folders of the pod with this uid, or None if they are unknown.
+    foreign_containers: Callable[[str], Sequence[ForeignContainer] | None] = lambda _: None
     #: Returns why a new pod must not start yet, or None. It gets the seconds that the pod has waited.
     admit: Callable[[core_pb2.Pod, float], Waiting | None] = lambda *_: None

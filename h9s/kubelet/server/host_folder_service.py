@@ -1,4 +1,5 @@
-"""Tells an apiserver whether paths of this machine have files. It changes nothing."""
+"""Tells an apiserver whether paths of this machine have files, and what its Docker has of a project. It
+changes nothing."""
 
 from __future__ import annotations
 
@@ -7,30 +8,32 @@ import hashlib
 import os
 import socket
 import stat
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 from h9s._pb import host_folders_pb2_grpc
-from h9s._pb.host_folders_pb2 import HostFolder, LookAtFoldersRequest, NodeFolders
+from h9s._pb.host_folders_pb2 import (
+    FindInDockerRequest,
+    HostFolder,
+    LookAtFoldersRequest,
+    NodeDocker,
+    NodeFolders,
+)
+from h9s._pb.meta_pb2 import ForeignContainer
+from h9s.api.stacks import foreign_containers
 from h9s.api.volumes import host_folders
 from h9s.errors import H9sError
 from h9s.kubelet.kernel import linux_mounts
+from h9s.kubelet.kernel.real_paths import is_on_network, real_paths
+from h9s.kubelet.nodes.foreign_watch import with_real_sources
 from h9s.kubelet.rpc.calls import Context, abort, require_apiserver
+from h9s.kubelet.runtime.foreign import ForeignObjects
 
-#: The network file systems, as the kernel names them. autofs stands for one that is not mounted yet. Other
-#: file systems of FUSE, such as mergerfs and NTFS, are local.
-_ON_NETWORK = frozenset(
-    {
-        *("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "gfs2", "ocfs2", "lustre", "beegfs", "gpfs"),
-        *("afs", "pvfs2", "autofs"),
-        *(
-            f"fuse.{name}"
-            for name in ("ceph", "ceph-fuse", "glusterfs", "sshfs", "s3fs", "rclone", "gcsfuse")
-        ),
-        *(f"fuse.{name}" for name in ("juicefs", "mfs", "moosefs", "lizardfs", "seaweedfs", "goofys")),
-    }
-)
+T = TypeVar("T")
+
 #: Docker creates missing mount points, so a few empty folders are no content. A tree with more entries than
 #: this counts as content.
 _MOST_EMPTY_FOLDERS = 200
@@ -39,7 +42,8 @@ _MOST_EMPTY_FOLDERS = 200
 class FoldersServer(host_folders_pb2_grpc.LocalFoldersServicer):
     """The LocalFolders service of one node."""
 
-    def __init__(self, *, is_secure: bool) -> None:
+    def __init__(self, *, is_secure: bool, foreign: ForeignObjects | None = None) -> None:
+        self._foreign = foreign
         self._is_secure = is_secure
         #: One request is served at a time, so that a disk that hangs blocks one thread, and not one for each
         #: deploy.
@@ -52,8 +56,24 @@ class FoldersServer(host_folders_pb2_grpc.LocalFoldersServicer):
                 require_apiserver(context, "look at folders")
         except H9sError as error:
             await abort(context, error)
+        return await self._on_disk(partial(_look_at_all, list(request.paths)))
+
+    async def LookInDocker(self, request: FindInDockerRequest, context: Context) -> NodeDocker:
+        """Return the project's volumes that may have data, and the foreign containers on its folders."""
+        try:
+            if self._is_secure:
+                require_apiserver(context, "look at Docker's volumes")
+            if self._foreign is None:
+                return NodeDocker()
+            project = await self._foreign.find_project(request)
+            containers = await self._foreign.containers() if request.paths else []
+        except H9sError as error:
+            await abort(context, error)
+        return await self._on_disk(partial(_complete, request, project, containers))
+
+    async def _on_disk(self, look: Callable[[], T]) -> T:
         await self._lock.acquire()
-        looking = asyncio.ensure_future(asyncio.to_thread(_look_at_all, list(request.paths)))
+        looking = asyncio.ensure_future(asyncio.to_thread(look))
         # The lock is released when the thread ends, even if the caller has given up before.
         looking.add_done_callback(lambda _: self._lock.release())
         return await asyncio.shield(looking)
@@ -64,12 +84,30 @@ def _look_at_all(paths: list[str]) -> NodeFolders:
     return NodeFolders(folders={path: look_at(path, types) for path in paths})
 
 
+def _complete(
+    request: FindInDockerRequest, project: NodeDocker, containers: Sequence[ForeignContainer]
+) -> NodeDocker:
+    """Return the answer, from what the engine has said and what the disk shows."""
+    types = linux_mounts.file_system_types()
+    replacements = {each.key: each.replaced_by for each in request.volumes if each.replaced_by}
+    copied = {key for key, path in replacements.items() if look_at(path, types).state == host_folders.FILLED}
+    answer = NodeDocker(projects=project.projects)
+    for volume in project.volumes:
+        # A volume that this process cannot see may well have data, as in Docker Desktop's virtual machine.
+        if volume.key not in copied and look_at(volume.path, types).state != host_folders.EMPTY:
+            answer.volumes.append(volume)
+    if containers:
+        folders = real_paths(request.paths)
+        answer.containers.extend(foreign_containers.on_folders(with_real_sources(containers), folders))
+    return answer
+
+
 def look_at(path: str, types: Mapping[str, str]) -> HostFolder:
     """Return the state of a path. `types` has the types of the file systems, by their mount points. Empty
     folders in a folder do not count as content."""
     try:
         # The path is first tested as written, because `realpath` would hang if a file server is down.
-        if _is_on_network(path, types) or _is_on_network(os.path.realpath(path), types):
+        if is_on_network(path, types) or is_on_network(os.path.realpath(path), types):
             return HostFolder(state=host_folders.ON_NETWORK)
         status = os.stat(path)
         is_filled = not stat.S_ISDIR(status.st_mode) or _has_files(path)
@@ -81,11 +119,6 @@ def look_at(path: str, types: Mapping[str, str]) -> HostFolder:
     # The identity is the same for all paths and nodes that see the same folder of one machine.
     identity = hashlib.sha256(f"{_kernel()} {status.st_dev} {status.st_ino}".encode()).hexdigest()[:16]
     return HostFolder(state=host_folders.FILLED if is_filled else host_folders.EMPTY, identity=identity)
-
-
-def _is_on_network(path: str, types: Mapping[str, str]) -> bool:
-    point = max((each for each in types if host_folders.is_inside(path, each)), key=len, default="")
-    return types.get(point) in _ON_NETWORK
 
 
 def _has_files(folder: str) -> bool:

@@ -36,6 +36,7 @@ from h9s.errors import (
 )
 from h9s.kubelet.pods.desired_pods import DesiredPods
 from h9s.kubelet.rpc.calls import Context, OwnGeneration, abort, require_apiserver
+from h9s.kubelet.runtime.foreign import ForeignObjects
 from h9s.kubelet.runtime.interface import (
     AttachOptions,
     ExecOptions,
@@ -439,11 +440,12 @@ async def serve(
     address: str,
     config: Callable[[], ClientConfig],
     others: Iterable[Callable[[grpc.aio.Server], None]] = (),
+    foreign: ForeignObjects | None = None,
 ) -> grpc.aio.Server:
     """Start the server on "host:port"; stop it with `stop`. Raises UsageError if it cannot listen there.
 
     `config` returns the node's current certificate, and is called for every new connection. Each of
-    `others` adds a further service to the server.
+    `others` adds a further service to the server. `foreign` is given if the runtime is Docker.
     """
 
     current = config()
@@ -462,7 +464,7 @@ async def serve(
     api_pb2_grpc.add_PodsServicer_to_server(service, server)
     api_pb2_grpc.add_MetricsServicer_to_server(metrics, server)
     host_folders_pb2_grpc.add_LocalFoldersServicer_to_server(
-        FoldersServer(is_secure=bool(current.ca)), server
+        FoldersServer(is_secure=bool(current.ca), foreign=foreign), server
     )
     for add_service in others:
         add_service(server)

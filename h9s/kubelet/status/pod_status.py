@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from h9s._pb import core_pb2, meta_pb2
 from h9s.api import conditions
 from h9s.api.cluster.components import NODE_SHUTDOWN
-from h9s.api.stacks import docker_view, stack_labels
+from h9s.api.stacks import docker_view, foreign_containers, stack_labels
 from h9s.api.workloads import pods, resize
 from h9s.kubelet.containers import container_roles
 from h9s.kubelet.pods import node_shutdown
@@ -28,6 +28,7 @@ OWN_CONDITIONS = frozenset(
         "Ready",
         "ContainersReady",
         "PodScheduled",
+        foreign_containers.CONDITION,
         *_OCCASIONAL_CONDITIONS,
     }
 )
@@ -106,6 +107,18 @@ def pod_status(
     for condition in new_conditions:
         conditions.set_condition(status.conditions, condition, timestamp(now))
     return status
+
+
+def set_foreign_containers(
+    status: core_pb2.PodStatus, containers: Sequence[meta_pb2.ForeignContainer], now: float
+) -> None:
+    """Name the foreign containers on the pod's folders in its status, or remove that condition."""
+    if containers:
+        conditions.set_condition(
+            status.conditions, foreign_containers.pod_condition(containers), timestamp(now)
+        )
+    else:
+        conditions.remove(status.conditions, foreign_containers.CONDITION)
 
 
 def _phase(

@@ -48,6 +48,7 @@ from h9s.machine.checks.editors import editor_findings, read_access
 from h9s.machine.checks.engine import ask_engine, engine_address, engine_findings
 from h9s.machine.checks.finding import Check, has_fault
 from h9s.machine.checks.firewall import examine_firewalls
+from h9s.machine.checks.foreign_containers import foreign_container_checks
 from h9s.machine.checks.kernel import kernel_findings, look_at_kernel
 from h9s.machine.checks.local_hangs import cure, find_local_hangs
 from h9s.machine.checks.machine_files import MachineFiles
@@ -285,6 +286,7 @@ async def _node_and_network(
             nodes = (await client.list(core_pb2.Node)).items
             network = await read_network(client)
             objects = await object_checks(client, nodes, is_server=files.is_server)
+            own_pods = await client.list(core_pb2.Pod, field_selector=f"spec.nodeName={name}")
             shared = await read_cluster_settings(client)
             reports = await read_machine_reports(client, shared)
             access = await read_access(client) if files.is_server else None
@@ -299,6 +301,7 @@ async def _node_and_network(
         missing = fault(f"the cluster has no node {name}", "check the howbelet's log: `journalctl -u h9s`")
         findings = [missing] if node is None else node_findings(node, has_ingress=settings.ingress)
         checks.append(Check("node", f"{name} has no unhealthy conditions", tuple(findings)))
+        checks += foreign_container_checks(own_pods.items)
     if network is not None:
         findings = [
             *wireguard_findings(network.transport, settings, is_worker=files.is_worker),

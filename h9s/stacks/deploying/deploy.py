@@ -38,6 +38,7 @@ from h9s.errors import H9sError
 from h9s.stacks.deploying import service_images
 from h9s.stacks.deploying.checks import check_plan
 from h9s.stacks.deploying.converting import secret_names
+from h9s.stacks.deploying.docker_checks import DockerChecks
 from h9s.stacks.deploying.existing import (
     Existing,
     deployed_of,
@@ -227,6 +228,11 @@ class _Attempt:
 
         first = await self._plan(wanted, self.existing)
         plan, revision = await self._until_no_race(wanted, first, try_out)
+        copied = self.volumes.to_push(wanted.converted.conversion)
+        in_docker = DockerChecks(
+            self.request, self.existing, self.volumes.claims, wanted.objects, plan, copied
+        )
+        await in_docker.run(self.client, reporter)
         await check_plan(self.client, self.existing, wanted.objects, plan, reporter)
         return _Checked(wanted, plan, revision)
 

@@ -81,6 +81,7 @@ _PERMISSIONS = {
         ("Usage", "UsageHistory"), Attributes("list", METRICS_GROUP, "pods", namespace=NAMESPACE)
     ),
     "FindFolders": _POD._replace(name=""),
+    "FindInDocker": Attributes("create", "", "persistentvolumeclaims", namespace=NAMESPACE),
     "FindProxies": Attributes("list", "", "secrets", namespace=NAMESPACE),
     "Plan": Attributes("list", "", "nodes"),
     "Convert": Attributes.of_kind("get", kind_of_definition(cluster.definition()), NAMESPACE, NAME),

@@ -69,6 +69,11 @@ if TYPE_CHECKING:
     "--unmount-volumes", is_flag=True, help="Allow unmounting volumes that were removed from a service."
 )
 @click.option(
+    "--start-empty",
+    is_flag=True,
+    help="Create new volumes empty, even if a node's Docker has the project's volumes with data.",
+)
+@click.option(
     "--build/--no-build",
     default=True,
     help="Build the images of services that have `build`. With --no-build, they run their `image` instead.",
@@ -162,6 +167,7 @@ def deploy_command(
     keep_variables: bool = False,
     rehearse: bool = False,
     rehearse_only: bool = False,
+    start_empty: bool = False,
 ) -> None:
     """Create or update a stack, and wait until its services are up.
 
@@ -219,6 +225,7 @@ def deploy_command(
         dry_run=dry_run,
         prune=prune,
         unmount_volumes=unmount_volumes,
+        start_empty=start_empty,
         pull=pull,
         rehearse=rehearse,
         rehearse_only=rehearse_only,

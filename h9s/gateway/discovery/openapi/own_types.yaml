@@ -160,6 +160,7 @@ SubmittedStack:
   options: [StackOptions, "They go on top of those that the stack remembers."]
   prune: [bool, "Remove the services that the files do not have."]
   unmountVolumes: [bool, "Let services lose volumes that the files no longer mount."]
+  startEmpty: [bool, "Create new volumes empty, even if a node's Docker has the project's data."]
   rehearse: [bool, "Rehearse the update first, even if the files do not ask for that. A dry run rehearses nothing."]
   plan: [bool, "Answer a dry run with changes and plan too."]
 

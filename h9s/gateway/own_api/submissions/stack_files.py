@@ -123,6 +123,7 @@ def _request(spec: StackSpec, stored: RevisionContent | None, prefix: str, sent:
         prune=spec.prune,
         rehearse=spec.rehearse,
         unmount_volumes=spec.unmount_volumes,
+        start_empty=spec.start_empty,
         # The page sets a host name without showing the files.
         amends_stored_files=spec.edit and spec.host is not None,
     )

@@ -28,6 +28,7 @@ _FIELDS = (
     "profiles",
     "prune",
     "rehearse",
+    "startEmpty",
     "unmountVolumes",
     "variables",
 )
@@ -66,6 +67,7 @@ class StackSpec:
     prune: bool = False
     rehearse: bool = False
     unmount_volumes: bool = False
+    start_empty: bool = False
     if_new: bool = False
     if_revision: int | None = None
     edit: bool = False
@@ -96,6 +98,7 @@ def stack_spec(request: ApiRequest, document: dict[str, Any], text: str) -> Stac
         prune=fields.flag("prune"),
         rehearse=fields.flag("rehearse"),
         unmount_volumes=fields.flag("unmountVolumes"),
+        start_empty=fields.flag("startEmpty"),
         if_new=fields.flag("ifNew"),
         if_revision=field_of(document, "spec.stack.ifRevision", int),
         edit=fields.flag("edit"),

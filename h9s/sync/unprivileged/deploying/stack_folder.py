@@ -172,6 +172,7 @@ class StackFolder:
             ),
             prune=prune and await self._may_prune_services(client),
             unmount_volumes=options.unmount_volumes,
+            start_empty=options.start_empty,
             rehearse=options.rehearse,
             expects_proxy=self.expects_proxy,
             transfer_timeout=_TRANSFER_SECONDS,

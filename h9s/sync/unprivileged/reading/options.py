@@ -36,6 +36,7 @@ class Options:
     env_file: tuple[str, ...] = ()
     profile: tuple[str, ...] = ()
     unmount_volumes: bool = False
+    start_empty: bool = False
     rehearse: bool = False
     docker_socket: str | None = None
     routing: str | None = None

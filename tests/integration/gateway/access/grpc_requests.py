@@ -65,6 +65,7 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "Join, with a wrong token": {**_JOIN, "token_secret": "wrong"},
     "JoinServer": {"token": JOIN_TOKENS.server, "name": "new"},
     "JoinServer, with a wrong token": {"token": JOIN_TOKENS.worker, "name": "new"},
+    "FindInDocker": {"namespace": NAMESPACE},
     "FindFolders": {"namespace": NAMESPACE},
     "FindProxies": {"namespace": NAMESPACE, "stack": NAME},
     "FindSavedLogs": _POD,

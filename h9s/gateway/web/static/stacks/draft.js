@@ -30,7 +30,15 @@ export function newStackDraft() {
 
 export class StackDraft {
   /** What the user has typed into fields. An empty name or namespace leaves the choice to the gateway. */
-  fields = { name: "", namespace: "", profiles: "", composeFiles: "", prune: false, unmountVolumes: false };
+  fields = {
+    name: "",
+    namespace: "",
+    profiles: "",
+    composeFiles: "",
+    prune: false,
+    unmountVolumes: false,
+    startEmpty: false,
+  };
   options = { dockerSocket: "", routing: "", sharedNetworks: "", harmlessMiddlewares: "" };
   /** The values that the user has typed, by name. Null takes a value away. */
   variables = new Map();
@@ -134,7 +142,7 @@ export class StackDraft {
 
   /** The spec of the Submission. It always says which revision it expects, or that the stack must be new. */
   spec() {
-    const { name, namespace, profiles, composeFiles, prune, unmountVolumes } = this.fields;
+    const { name, namespace, profiles, composeFiles, prune, unmountVolumes, startEmpty } = this.fields;
     const sent = this.#sent().map(({ path, text, data }) => ({ path, text: text?.toWellFormed(), data }));
     const gone = this.#storedPaths.filter((path) => !this.files.some((each) => each.path === path));
     const options = Object.entries(this.options).filter(([key, value]) => value !== this.#first.options[key]);
@@ -149,6 +157,8 @@ export class StackDraft {
       options: Object.fromEntries(options.map(([key, value]) => [key, value.trim()])),
       prune,
       unmountVolumes,
+      // A gateway of the previous release refuses this field.
+      startEmpty: startEmpty || undefined,
     };
     return { text: "", namespace: namespace.trim(), stack };
   }

@@ -128,6 +128,7 @@ function optionsCard({ fields, options }, composeFiles = []) {
         null,
         checkbox(fields, "prune", "Remove services that the files do not have (", flag("--prune"), ")"),
         checkbox(fields, "unmountVolumes", "Let services lose volumes (", flag("--unmount-volumes"), ")"),
+        checkbox(fields, "startEmpty", "Start without the data that Docker has (", flag("--start-empty"), ")"),
       ),
       textField("Profiles", fields, "profiles", { hint: "With commas between them." }),
       textField("Compose files", fields, "composeFiles", {
