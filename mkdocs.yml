@@ -67,6 +67,7 @@ nav:
       - stacks/hosts.md
       - stacks/networks.md
       - stacks/traefik.md
+      - stacks/docker-socket.md
       - stacks/git.md
   - Applications:
       - applications/commands.md

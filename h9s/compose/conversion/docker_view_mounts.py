@@ -51,6 +51,7 @@ OF_THE_VIEW = (
 _OF_ONE_MACHINE = (
     "this Docker knows only the containers of the pod's machine, and knows nothing about services"
 )
+_RUN_EVERYWHERE = "with deploy.mode: global, the service runs on every machine"
 
 
 def only_reads_labels(name: str, service: Model) -> bool:
@@ -110,7 +111,7 @@ def _note_machine_socket(service: Service, entry: Keys, program: str) -> None:
     """Warn that the machine's Docker shows less than it did. That is no loss if one machine is enough."""
     advice = "a program that only reads labels sees all stacks with --docker-socket cluster"
     if _COLLECTORS.fullmatch(program):
-        advice = "with deploy.mode: global, the service runs on every machine"
+        advice = _RUN_EVERYWHERE
     is_one_machine_enough = service.deploy.peek("mode") == "global" or _RUNNERS.fullmatch(program)
     # The machine's Docker lists the containers of pods without their labels and networks.
     needs_labels = is_caddy_proxy(service.name, service.keys.peek_all())
@@ -122,8 +123,13 @@ def note_socket_folder(service: Service) -> None:
     """Warn of a program that gets the socket with its whole folder, and needs more than it offers."""
     keys = service.keys
     folders = {str(each.get("source")).rstrip("/") for each in keys.peek("volumes") or ()}
-    if folders & {"/run", "/var/run"} and (replacement := replacement_for(program_of(keys.peek_all()))):
+    if folders.isdisjoint(("/run", "/var/run")):
+        return
+    program = program_of(keys.peek_all())
+    if replacement := replacement_for(program):
         keys.lose("volumes", f"{_OF_ONE_MACHINE}; {replacement}")
+    elif _COLLECTORS.fullmatch(program) and service.deploy.peek("mode") != "global":
+        keys.lose("volumes", f"{_OF_ONE_MACHINE}; {_RUN_EVERYWHERE}")
 
 
 def add_grant(stack: Stack, origin: Keys) -> None:

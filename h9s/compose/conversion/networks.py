@@ -25,6 +25,9 @@ from h9s.syntax import names
 
 _PROTOCOLS = ("tcp", "udp", "sctp")
 _ALIAS = re.compile(r"[\w-]{1,63}(?:\.[\w-]{1,63})*", re.ASCII)
+#: The usual names of Docker's networks that are part of the machine's own. A file cannot say what driver an
+#: external network has.
+_OF_THE_MACHINE = re.compile(r"host|.*(mac|ip)[-_]?vlan.*", re.IGNORECASE)
 #: The most ports that the Service with a service's name lists. It forwards all ports anyway.
 _MAX_LISTED = 100
 
@@ -313,6 +316,12 @@ def _network(service: Service, name: str) -> _Network:
             options.note(option, "ignored: the cluster's network sets the MTU of all pods", harmless=True)
         elif option == "com.docker.network.bridge.name":
             options.note(option, "ignored: there is no such interface, so firewall rules cannot name it")
+    if keys.boolean("external") and _OF_THE_MACHINE.fullmatch(docker_name(stack, name)):
+        keys.lose(
+            "external",
+            "to judge by its name, it has addresses in your own network, but here it is a network of pods:"
+            " publish the ports, or use network_mode: host",
+        )
     # Every network is attachable here: any pod with its label is a member.
     keys.take("attachable")
     if is_shared(stack, name):

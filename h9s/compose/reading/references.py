@@ -22,6 +22,7 @@ def resolve(model: Model, inactive: Mapping[str, Model], places: Places) -> list
     services = model["services"]
     problems: list[str] = []
     for name, service in services.items():
+        _name_network_owner(service, services)
         _add_implied(service, model)
         if not service.get("image") and "build" not in service and "provider" not in service:
             problems.append(places.describe(("services", name), "a service needs image or build"))
@@ -45,6 +46,16 @@ def resolve(model: Model, inactive: Mapping[str, Model], places: Places) -> list
         cycle = error.args[1][::-1]
         text = f"the services depend on each other in a cycle: {' -> '.join(cycle)}"
         raise places.error(("services", cycle[0], "depends_on"), text) from None
+
+
+def _name_network_owner(service: Model, services: Mapping[str, Model]) -> None:
+    """Turn `network_mode: container:NAME` into `service:SERVICE` if the container is one of the project."""
+    kind, _, container = service.get("network_mode", "").partition(":")
+    if kind != "container":
+        return
+    for name, other in services.items():
+        if other.get("container_name") == container:
+            service["network_mode"] = f"service:{name}"
 
 
 def _add_implied(service: Model, model: Model) -> None:

@@ -218,7 +218,7 @@ def test_the_view_has_all_labels_and_nothing_else_of_a_service(stacks):
     stacks.deploy("old", wiki({"team": "a b"}))
     stacks.deploy("edge", traefik_stack(), CLUSTER)
     stacks.start_pod("edge", "traefik")
-    services = wiki({LONG: "staff", USERS: "bob:hash"})
+    services = wiki({LONG: "staff", USERS: "bob:hash", "caddy": "wiki.test"})
     stacks.deploy("wiki", services)
     assert stacks.shown("wiki").description.labels == services["web"]["labels"]
     assert "bob:hash" not in stacks.at("wiki", "get deployments,configmaps -o yaml")

@@ -200,3 +200,23 @@ def test_an_image_that_cannot_be_pulled_is_lost_unless_the_cluster_gets_it(keys)
     assert not losses(images={"web": "other"})
     assert not losses(deployed=Deployed(loaded_images={"app:latest", "localhost/app:latest", "app:local"}))
     assert not Converted(stack(web=keys, builder=f"{keys}, build: .")).losses
+
+
+def test_a_collector_that_gets_the_folder_of_the_socket_has_to_run_on_every_machine():
+    keys = "image: gcr.io/cadvisor/cadvisor, volumes: ['/var/run:/var/run:ro']"
+    assert "mode: global" in Converted(stack(web=keys)).losses[0]
+    assert not Converted(stack(web=f"{keys}, deploy: {{mode: global}}")).losses
+
+
+@pytest.mark.parametrize(("name", "is_lost"), [("host", True), ("lan_macvlan", True), ("hosted", False)])
+def test_an_external_network_of_the_machine_is_lost(name, is_lost):
+    found = Converted(web(top=f"networks: {{default: {{external: true, name: {name}}}}}"))
+    assert ["network_mode: host" in each for each in found.losses] == [True] * is_lost
+
+
+def test_the_network_of_a_container_is_no_loss_if_that_is_a_service_of_the_stack():
+    guest = "image: a, network_mode: 'container:tunnel'"
+    found = Converted(stack(vpn="image: a, container_name: tunnel", web=guest))
+    assert not found.losses
+    assert [each["name"] for each in found.template("vpn")["spec"]["containers"]] == ["vpn", "web"]
+    assert losers(stack(web=guest)) == ["web"]
