@@ -161,7 +161,7 @@ class ImagePullController(Controller[Key]):
             chosen = [
                 each.metadata.name
                 for each in cluster.nodes.items()
-                if suitability(pod.spec, each).should_run and not nodes[each.metadata.name].not_ready
+                if suitability(pod, each).should_run and not nodes[each.metadata.name].not_ready
             ]
         else:
             own_pods = self._pods_of_service(pull)

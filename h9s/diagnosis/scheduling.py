@@ -11,7 +11,8 @@ import math
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
-from h9s._pb.core_pb2 import Node, Pod, PodSpec
+from h9s._pb.core_pb2 import Node, Pod, PodTemplateSpec
+from h9s.api.nodes import device_files
 from h9s.api.objects import controller_of
 from h9s.api.scheduling.priorities import NEVER
 from h9s.api.workloads import pods
@@ -46,6 +47,7 @@ _PLAIN = {
     "taints": ("has", "have", "the taint"),
     "nodeSelector": ("lacks", "lack", "the label"),
     "nodeAffinity": ("does", "do", "not match Pod's node affinity/selector"),
+    "devices": ("lacks", "lack", "the device"),
     "hostPorts": ("has its", "have their", "host port in use"),
     "pods": ("is", "are", "full of pods"),
     "resources": ("has", "have", "too little free"),
@@ -80,13 +82,15 @@ def failed_constraints(rejection: NodeRejection) -> tuple[str, ...]:
     return tuple(map(_constraint, _distinct(rejection.reasons)))
 
 
-def mismatches(spec: PodSpec, nodes: Sequence[Node]) -> tuple[str, tuple[tuple[str, tuple[str, ...]], ...]]:
+def mismatches(
+    template: PodTemplateSpec, nodes: Sequence[Node]
+) -> tuple[str, tuple[tuple[str, tuple[str, ...]], ...]]:
     """Return why nodes are not meant for a DaemonSet's pod: a summary, and what each of them fails."""
-    requirements, found = requirements_of(Pod(spec=spec)), []
+    requirements, found = requirements_of(Pod(metadata=template.metadata, spec=template.spec)), []
     for node in nodes:
         reasons = list(_distinct(rejections(requirements, observed_node(node))))
         # A DaemonSet tolerates the taints of a node's state, so labels are the likelier cause.
-        labels = [each for each in reasons if each.filter in ("nodeSelector", "nodeAffinity")]
+        labels = [each for each in reasons if each.filter in ("nodeSelector", "nodeAffinity", "devices")]
         if failed := labels or [each for each in reasons if each.filter == "taints"]:
             found.append(NodeRejection(node.metadata.name, tuple(failed)))
     return plain_summary(Unschedulable(tuple(found))), tuple(
@@ -225,6 +229,9 @@ def _mend(pod: Pod, reason: Reason, *, is_writer: bool) -> str:
         case "nodeAffinity":
             spec.affinity.ClearField("node_affinity")
             return "make the pod's node affinity preferred instead of required"
+        case "devices":
+            pod.metadata.annotations.pop(device_files.NEEDED, "")
+            return f"plug {reason.subject} into {_NODE}"
         case "podAntiAffinity" | "existingAntiAffinity" if is_writer:
             # The rule protects its data. A trial without it stands in for the end of the other pod.
             _relax(pod, reason.filter)

@@ -17,6 +17,7 @@ from h9s.api.cluster.components import CONTROL_PLANE_LABEL
 from h9s.api.details import Details
 from h9s.api.kinds import ApiObject
 from h9s.api.labels import Selector
+from h9s.api.nodes import device_files
 from h9s.api.objects import is_controlled_by
 from h9s.api.stacks.stack_labels import (
     PROXIED,
@@ -385,6 +386,8 @@ def _without_nodes(daemon_set: DaemonSet, snapshot: Snapshot) -> Verdict:
     step = f"label a node, or fix its nodeSelector, affinity or tolerations: {command('edit', daemon_set)}"
     if STACK_LABEL in daemon_set.metadata.labels:
         step = "label a node, or fix the service's constraints in the Compose file and deploy again"
+    if devices := device_files.needed_by(daemon_set.spec.template.metadata.annotations):
+        step = f"plug in {' and '.join(devices)}; or {step}"
     terms = (
         spec.affinity.node_affinity.required_during_scheduling_ignored_during_execution.node_selector_terms
     )
@@ -396,7 +399,7 @@ def _without_nodes(daemon_set: DaemonSet, snapshot: Snapshot) -> Verdict:
             f"; the servers of h9s have the label {SERVER_LABEL}, and {CONTROL_PLANE_LABEL}=true "
             "unless `howbectl describe node` shows that it is withheld"
         )
-    summary, nodes = mismatches(spec, snapshot.find(Node))
+    summary, nodes = mismatches(daemon_set.spec.template, snapshot.find(Node))
     return Verdict("warning", State.NO_NODES, f"{cause}: {summary}" if nodes else cause, step, nodes=nodes)
 
 

@@ -303,6 +303,7 @@ class Arguments:
             node_taints=parse_node_taints(self.node_taint),
             components=parse_components(self.component_metrics),
             devices=parse_devices(self.device),
+            device_folder=Path("/dev"),
             fence_config=fence_config,
             gpus=self.gpus and has_docker,
             image_gc=self.image_gc(address),

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from h9s.api.nodes import device_files
 from h9s.placement.node import ObservedNode
 from h9s.placement.node_affinity import matches_any
 from h9s.placement.pod_requirements import EPHEMERAL_STORAGE, PodRequirements
@@ -39,7 +40,8 @@ class Reason:
     shortage: Shortage | None = None
     #: The taints that the pod would have to tolerate.
     taints: tuple[Taint, ...] = ()
-    #: What the filter objects to: a taint, a resource, labels as `a=b,c=d`, or what a volume needs.
+    #: What the filter objects to: a taint, a resource, a device, labels as `a=b,c=d`, or what a volume
+    #: needs.
     subject: str = ""
 
     def __str__(self) -> str:
@@ -112,6 +114,15 @@ def _node_affinity(requirements: PodRequirements, node: ObservedNode) -> list[Re
     wanted = " or ".join(f"({term})" for term in requirements.node_terms) or "nothing at all"
     summary = "didn't match Pod's node affinity/selector"
     return [Reason("nodeAffinity", f"node(s) {summary}", f"{summary}: it requires {wanted}")]
+
+
+def _devices(requirements: PodRequirements, node: ObservedNode) -> list[Reason]:
+    if not requirements.devices:
+        return []
+    return [
+        Reason("devices", f"node(s) had no device {path}", f"there is no device {path}", subject=path)
+        for path in device_files.missing(requirements.devices, node.devices)
+    ]
 
 
 def _version(_requirements: PodRequirements, node: ObservedNode) -> list[Reason]:
@@ -202,6 +213,7 @@ STATIC_FILTERS: tuple[Filter, ...] = (
     _taints,
     _node_selector,
     _node_affinity,
+    _devices,
 )
 #: The filters that depend on the pods of a node. Adding a pod can make a node fail them, but never pass.
 CAPACITY_FILTERS: tuple[Filter, ...] = (_host_ports, _resources)

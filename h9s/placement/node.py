@@ -9,6 +9,7 @@ from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.api.cluster import releases
 from h9s.api.cluster.components import RUNTIME_READY
+from h9s.api.nodes import device_files
 from h9s.api.volumes import replication, storage
 from h9s.api.workloads.pods import Resources
 from h9s.errors import InvalidError
@@ -57,6 +58,8 @@ class ObservedNode:
     is_too_old: bool = False
     #: Its room for copies of replicated volumes.
     offer: replication.Offer = field(default_factory=replication.Offer)
+    #: Its device files, or None if it does not list them.
+    devices: frozenset[str] | None = None
 
     @property
     def free(self) -> Resources:
@@ -119,6 +122,7 @@ def _observe(node: core_pb2.Node) -> ObservedNode:
         },
         is_too_old=releases.is_too_old(node.status.node_info.kubelet_version),
         offer=replication.offer_of(node),
+        devices=device_files.present_on(node),
         provisions_volumes=storage.LOCAL_PATH_DIRECTORY in node.metadata.annotations,
     )
 

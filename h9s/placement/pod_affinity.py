@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple, TypeAlias
 
+from h9s.api.stacks.stack_labels import LOCALHOST_GROUP
 from h9s.placement.filters import Reason
 from h9s.placement.node import ObservedNode
 from h9s.placement.pod_counts import DomainCounts, PodCounts
@@ -36,13 +37,20 @@ def pre_filter(pod: PodInfo, pods: PodCounts) -> PodAffinityState | None:
     if not (terms_of_others or pod.has_affinity):
         return None
 
+    # The pods of a stack's localhost group leave a machine together. Those on a lost machine stay terminating
+    # until it is back, and must not hold their replacements there.
+    ignores_terminating = LOCALHOST_GROUP in pod.labels
+
     def is_wanted(other: PodInfo) -> bool:
+        if ignores_terminating and other.is_terminating:
+            return False
         # A nominated pod may yet go elsewhere.
         return not other.is_nominated and all(term.matches(other, pods.namespaces) for term in pod.affinity)
 
     def wanted(term: PodAffinityTerm) -> DomainCounts:
         """Count the pods that match all required affinity terms, in the domains of this term."""
-        return pods.count(pod.affinity, pods.topology(term.topology_key), term.selector, is_wanted)
+        name = (pod.affinity, ignores_terminating)
+        return pods.count(name, pods.topology(term.topology_key), term.selector, is_wanted)
 
     def selected(term: PodAffinityTerm) -> DomainCounts:
         """Count the pods that the term selects."""

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from h9s._pb import core_pb2
 from h9s.api.cluster.components import MEMORY_PRESSURE
+from h9s.api.nodes import device_files
 from h9s.api.workloads import pods, resize
 from h9s.api.workloads.pods import Resources
 from h9s.errors import InvalidError
@@ -69,6 +70,8 @@ class PodRequirements:
     node_terms: Terms | None = None
     preferences: tuple[NodePreference, ...] = ()
     tolerations: tuple[Toleration, ...] = ()
+    #: The device files that its node must have.
+    devices: tuple[str, ...] = ()
     #: What is not valid in the pod's spec. Such a pod fits nowhere.
     error: str = ""
 
@@ -94,7 +97,8 @@ def requirements_of(pod: core_pb2.Pod) -> PodRequirements:
     spec = core_pb2.PodSpec()
     spec.CopyFrom(pod.spec)
     spec.node_name = ""
-    return _requirements_of(spec.SerializeToString(deterministic=True))
+    devices = device_files.needed_by(pod.metadata.annotations)
+    return _requirements_of(spec.SerializeToString(deterministic=True), devices)
 
 
 def held_by(pod: core_pb2.Pod) -> PodRequirements:
@@ -109,14 +113,14 @@ def held_by(pod: core_pb2.Pod) -> PodRequirements:
 
 
 @bounded_cache(8192)
-def _requirements_of(serialized: bytes) -> PodRequirements:
+def _requirements_of(serialized: bytes, devices: tuple[str, ...]) -> PodRequirements:
     try:
-        return _read(core_pb2.PodSpec.FromString(serialized))
+        return _read(core_pb2.PodSpec.FromString(serialized), devices)
     except InvalidError as error:
         return PodRequirements(error=error.message)
 
 
-def _read(spec: core_pb2.PodSpec) -> PodRequirements:
+def _read(spec: core_pb2.PodSpec, devices: tuple[str, ...]) -> PodRequirements:
     node_terms: Terms | None = None
     preferences: tuple[NodePreference, ...] = ()
     if spec.HasField("affinity"):
@@ -132,6 +136,7 @@ def _read(spec: core_pb2.PodSpec) -> PodRequirements:
         node_terms=node_terms,
         preferences=preferences,
         tolerations=(*map(read_toleration, spec.tolerations), *implied),
+        devices=devices,
     )
 
 

@@ -33,6 +33,7 @@ from h9s.apiserver.admission import (
     host_folders,
     image_volumes,
     limit_ranges,
+    localhost_groups,
     priority,
     published_services,
     quotas,
@@ -121,6 +122,7 @@ class Admission:
         priority.set_priority(new, self._keys)
         image_volumes.add_claim(new, self._keys)
         host_folders.tie(new, self._keys)
+        localhost_groups.add_claims(new, self._keys)
         ranges = self._limit_ranges(namespace, index)
         return bool(ranges) and limit_ranges.set_resource_defaults(new, ranges)
 

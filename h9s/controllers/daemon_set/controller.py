@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from h9s._pb import apps_pb2, core_pb2
+from h9s.api.nodes import device_files
 from h9s.client.informer import Key, key_of
 from h9s.controllers.controller import Watch, keys_of_old_and_new, watch_own
 from h9s.controllers.controller_revisions import new_revision
@@ -77,4 +78,5 @@ def _same_for_pods(old: core_pb2.Node, new: core_pb2.Node) -> bool:
         and old.metadata.labels == new.metadata.labels
         and old.metadata.HasField("deletion_timestamp") == new.metadata.HasField("deletion_timestamp")
         and old.spec == new.spec
+        and device_files.present_on(old) == device_files.present_on(new)
     )

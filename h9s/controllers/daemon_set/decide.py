@@ -120,7 +120,7 @@ def _view(observed: ObservedDaemonSet, held: Sequence[core_pb2.Pod], history: Hi
     by_node: defaultdict[str, list[core_pb2.Pod]] = defaultdict(list)
     for pod in held:
         by_node[intended_node_of(pod)].append(pod)
-    template = observed.daemon_set.spec.template.spec
+    template = observed.daemon_set.spec.template
     return DaemonSetState(
         daemon_set=observed.daemon_set,
         nodes=[

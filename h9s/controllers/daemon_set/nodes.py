@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from h9s._pb import apps_pb2, core_pb2, placement_pb2
+from h9s.api.nodes import device_files
 from h9s.api.workloads.pod_templates import REVISION_LABEL
 from h9s.controllers.adoption import pod_for
 from h9s.placement import node_affinity, taints
@@ -31,9 +32,10 @@ class NodeSuitability(NamedTuple):
     may_stay: bool
 
 
-def suitability(template: core_pb2.PodSpec, node: core_pb2.Node) -> NodeSuitability:
+def suitability(pod: core_pb2.PodTemplateSpec | core_pb2.Pod, node: core_pb2.Node) -> NodeSuitability:
     """Return whether a pod of the template should run on the node, and may stay there. A taint with effect
-    NoSchedule does not evict pods."""
+    NoSchedule does not evict pods, and nor does a device that is unplugged."""
+    template = pod.spec
     if template.node_name not in ("", node.metadata.name) or not node_affinity.matches(template, node):
         return NodeSuitability(should_run=False, may_stay=False)
     tolerations = (*template.tolerations, *_daemon_tolerations(template))
@@ -41,7 +43,8 @@ def suitability(template: core_pb2.PodSpec, node: core_pb2.Node) -> NodeSuitabil
     if taints.untolerated(tolerations, found, effects={taints.NO_EXECUTE}) is not None:
         return NodeSuitability(should_run=False, may_stay=False)
     refused = taints.untolerated(tolerations, found, effects={taints.NO_SCHEDULE}) is not None
-    return NodeSuitability(should_run=not refused, may_stay=True)
+    has_devices = device_files.has_needed(node, pod.metadata.annotations)
+    return NodeSuitability(should_run=has_devices and not refused, may_stay=True)
 
 
 def intended_node_of(pod: core_pb2.Pod) -> str:

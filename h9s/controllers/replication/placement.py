@@ -10,6 +10,7 @@ import zlib
 from ipaddress import IPv4Network
 
 from h9s._pb import core_pb2
+from h9s.api.nodes import device_files
 from h9s.api.volumes import replication
 from h9s.api.volumes.replication import CURRENT
 from h9s.controllers.cluster import ZONE_LABEL
@@ -62,7 +63,7 @@ def wanted_nodes(observed: ObservedVolume) -> list[str]:
 
 
 def suits_pods(observed: ObservedVolume, name: str) -> bool:
-    """Return whether the selectors, tolerations and local volumes of the volume's pods allow the node."""
+    """Return whether its pods' selectors, tolerations, devices and local volumes allow the node."""
     # If the pods use local volumes too, all of these must be on this node.
     if name not in observed.nodes or not observed.local_nodes <= {name}:
         return False
@@ -73,6 +74,7 @@ def suits_pods(observed: ObservedVolume, name: str) -> bool:
     ]
     return all(
         filters.matches_node_affinity(requirements_of(pod), node)
+        and device_files.has_needed(observed.nodes[name], pod.metadata.annotations)
         and (pod.spec.node_name == name or untolerated(pod.spec.tolerations, taints) is None)
         for pod in observed.pods
     )

@@ -12,7 +12,7 @@ from h9s._pb import core_pb2, meta_pb2
 from h9s.api import previous_release
 from h9s.api.objects import controller_of
 from h9s.api.stacks import stack_volumes
-from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.stacks.stack_labels import LOCALHOST_GROUP, STACK_LABEL
 from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.client.informer import Key, key_of
@@ -22,8 +22,11 @@ from h9s.controllers.job.changes import without_tracking_finalizer
 from h9s.controllers.job.job_spec import is_tracked
 
 
-def decide(pod: core_pb2.Pod, *, has_claim: bool) -> Decision:
-    """Return one commit that creates the claim if it is missing, and deletes the pod."""
+def decide(pod: core_pb2.Pod, *, has_claim: bool, neighbors: Iterable[core_pb2.Pod] = ()) -> Decision:
+    """Return one commit that creates the claim if it is missing, and deletes the pod.
+
+    `neighbors` has the pods of its namespace. Those of its localhost group need a new claim too.
+    """
     if not (folders := _wanted(pod)):
         return NOTHING_TO_DO
     metadata = meta_pb2.ObjectMeta(
@@ -37,7 +40,18 @@ def decide(pod: core_pb2.Pod, *, has_claim: bool) -> Decision:
     if is_tracked(pod):
         # Its Job must not count it as failed.
         changes.append(operations.update(without_tracking_finalizer(pod)))
+    if not has_claim:
+        changes += [operations.delete(other) for other in neighbors if _is_companion(other, pod)]
     return Decision(tuple(changes))
+
+
+def _is_companion(other: core_pb2.Pod, pod: core_pb2.Pod) -> bool:
+    """Return whether `other` is a lasting pod that has to stay on one machine with this one."""
+    group, owner = pod.metadata.labels.get(LOCALHOST_GROUP), controller_of(other)
+    if not group or other.metadata.labels.get(LOCALHOST_GROUP) != group:
+        return False
+    is_another = other.metadata.uid != pod.metadata.uid
+    return is_another and pods.is_active(other) and owner is not None and owner.kind == "ReplicaSet"
 
 
 def _wanted(pod: core_pb2.Pod) -> list[str]:
@@ -70,7 +84,9 @@ class ImageVolumeController(Controller[Key]):
         if pod is None or not self._cluster.is_active_namespace(pod.metadata.namespace):
             return NOTHING_TO_DO
         claim = pod.metadata.annotations.get(stack_volumes.IMAGE_VOLUMES, "")
-        return decide(pod, has_claim=self._cluster.claims.get(pod.metadata.namespace, claim) is not None)
+        has_claim = self._cluster.claims.get(pod.metadata.namespace, claim) is not None
+        neighbors = self._cluster.pods_by_namespace.get(pod.metadata.namespace)
+        return decide(pod, has_claim=has_claim, neighbors=neighbors)
 
 
 def _keys_of_pod(_: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[Key]:

@@ -34,6 +34,7 @@ from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.network.availability import transport_features
 from h9s.kubelet.network.pod_network import PodNetwork
+from h9s.kubelet.nodes.device_list import DeviceList
 from h9s.kubelet.nodes.heartbeats import Heartbeats
 from h9s.kubelet.runtime.interface import RuntimeInfo
 from h9s.kubelet.runtime.timestamps import timestamp
@@ -161,6 +162,8 @@ class NodeStatusManager:
         #: change.
         self.annotations: Callable[[], dict[str, str]] = dict
         self._must_register = asyncio.Event()
+        folder = self._settings.device_folder
+        self._device_list = DeviceList(folder, self.refresh) if folder else None
         self._heartbeats = Heartbeats(
             context.client,
             context.settings.node_name,
@@ -182,6 +185,10 @@ class NodeStatusManager:
         """Run until cancelled. `capacity` returns the machine's size. Raises errors that a retry cannot
         fix."""
         async with asyncio.TaskGroup() as group:
+            if self._device_list is not None:
+                # A node that registered without its list would get pods whose devices it lacks.
+                await self._device_list.look()
+                group.create_task(self._device_list.follow())
             group.create_task(self._keep_registered(info, capacity))
             beating = group.create_task(self._beat())
             await self._shutting_down.wait()
@@ -228,6 +235,8 @@ class NodeStatusManager:
         """Create the Node object if there is none, and correct it where it is outdated."""
         name = self._settings.node_name
         annotations = node_annotations(self._settings) | self.annotations()
+        if self._device_list is not None:
+            annotations |= self._device_list.annotations
         try:
             node = await self._client.get(core_pb2.Node, name)
         except NotFoundError:

@@ -16,6 +16,7 @@ from h9s.api.stacks.stack_labels import is_proxy, requires_client_address
 from h9s.client.reporter import Reporter
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks import data, proxies
+from h9s.stacks.deploying.devices import missing_devices
 from h9s.stacks.deploying.existing import Existing
 from h9s.stacks.deploying.plan import DeployPlan
 from h9s.stacks.members import Stack, Workload
@@ -49,6 +50,7 @@ async def check_plan(
     for warning in (
         *await unshared_networks(client, stack, objects),
         *await proxies.effects_on_others(client, stack, plan.steps),
+        *await missing_devices(client, objects),
         *data.maybe_hidden(existing.members, objects),
     ):
         reporter.warn(warning)

@@ -18,8 +18,9 @@ The node of a folder is chosen by these rules, in this order:
    (`search.py`). From then on, rules 4 and 5 treat its readers as writers.
 7. The other services of the folder *join* it on its node. One that has another home, or that may not run
    there, stays *apart*, and sees the folder of its own machine (`decisions.py`).
-8. Folders and volumes that are connected by their services must be on one node. If several nodes will do,
-   the scheduler chooses where it can (`groups.py`).
+8. Folders and volumes that are connected by their services must be on one node, and so must those of
+   services that meet at 127.0.0.1. If several nodes will do, the scheduler chooses where it can
+   (`groups.py`).
 
 A deploy is refused in these cases:
 

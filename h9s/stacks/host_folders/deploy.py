@@ -20,6 +20,7 @@ from h9s._pb.host_folders_pb2 import FindFoldersResponse
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.steps import Step
+from h9s.api.stacks.stack_labels import LOCALHOST_GROUP
 from h9s.api.volumes import host_folders, storage
 from h9s.api.volumes.untied_host_folders import has_one_pod
 from h9s.errors import AdmissionError, ForbiddenError
@@ -171,6 +172,7 @@ class HostFolders:
                 local_claims=local_claims.intersection(storage.claim_names(pods[name])),
                 deployed_paths=() if deployed is None else paths_of(deployed),
                 running_on=running_node(self._stack, name, self._running),
+                is_in_localhost_group=LOCALHOST_GROUP in pods[name].metadata.labels,
             )
             services.append(service)
         return services

@@ -1,8 +1,8 @@
 """Rule 8: folders and volumes that are connected by their services must be on one node. Pure.
 
 A pod runs on one node, so all folders that its service has joined and all its local volumes must be there.
-Another service with one of these must run there too, and brings its own data along. Such services and their
-folders are a *group*.
+Another service with one of these must run there too, and brings its own data along. So must services that
+meet one of them at 127.0.0.1. Such services and their folders are a *group*.
 
 1. The group's node must be possible for each of its folders. If one of its services is apart from some
    folder, it must also be the node of that service. The deploy is refused if no node is left.
@@ -32,8 +32,13 @@ class _Group:
     folder_paths: set[str]
     claim_names: set[str]
 
-    def shares_data_with(self, other: _Group) -> bool:
-        return bool(self.folder_paths & other.folder_paths or self.claim_names & other.claim_names)
+    @property
+    def meets_at_localhost(self) -> bool:
+        return any(service.is_in_localhost_group for service in self.services)
+
+    def belongs_with(self, other: _Group) -> bool:
+        shares_data = bool(self.folder_paths & other.folder_paths or self.claim_names & other.claim_names)
+        return shares_data or (self.meets_at_localhost and other.meets_at_localhost)
 
     def absorb(self, other: _Group) -> None:
         self.services += other.services
@@ -71,7 +76,7 @@ def _find_groups(services: Sequence[Service], decisions: Sequence[Decision]) -> 
         new_group = _Group([service], joined_paths, set(service.local_claims))
         unconnected = []
         for group in groups:
-            if new_group.shares_data_with(group):
+            if new_group.belongs_with(group):
                 new_group.absorb(group)
             else:
                 unconnected.append(group)

@@ -38,6 +38,8 @@ class Service:
     deployed_paths: Collection[str]
     #: The node on which it runs, or "" if it runs on none or on several.
     running_on: str
+    #: Whether it must share a machine with the stack's other services that meet at 127.0.0.1.
+    is_in_localhost_group: bool
 
     def paths_in(self, folder: str) -> list[str]:
         """Return its paths that are the folder or a part of it."""

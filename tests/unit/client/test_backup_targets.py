@@ -13,7 +13,9 @@ from h9s.errors import ForbiddenError
 
 
 def target(phase, schedule="0 3 * * *"):
-    return BackupTarget(spec={"schedule": schedule}, status={"phase": phase})
+    made = BackupTarget()
+    made.spec.schedule, made.status.phase = schedule, phase
+    return made
 
 
 async def answer(targets):

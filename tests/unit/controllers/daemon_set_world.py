@@ -62,7 +62,7 @@ class DaemonSetWorld(ModelCluster):
         return [pod for pod in self.on(node) if pods.is_active(pod)]
 
     def wanted(self, *, at: int = -1) -> list[str]:
-        template, nodes = self.agent.spec.template.spec, self.all(core_pb2.Node, at=at)
+        template, nodes = self.agent.spec.template, self.all(core_pb2.Node, at=at)
         return [node.metadata.name for node in nodes if suitability(template, node).should_run]
 
     def images(self) -> dict[str, list[str]]:

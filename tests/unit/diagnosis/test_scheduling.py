@@ -7,8 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from h9s.api.nodes import device_files
 from h9s.api.scheduling.priorities import PREEMPT_LOWER
-from h9s.diagnosis.scheduling import change_after, failed_constraints
+from h9s.diagnosis.scheduling import change_after, failed_constraints, plain_summary
 from h9s.placement.state import SchedulingState
 from h9s.syntax.quantity import byte_count
 from tests.unit.diagnosis.objects import asking, sized_node
@@ -48,6 +49,15 @@ def test_it_says_why_an_important_pod_preempts_nobody():
     assert "its preemptionPolicy is Never" in smallest_change(pod, state)
     pod.spec.priority = 0
     assert "priority is 0: check the PriorityClass “high”" in smallest_change(pod, state)
+
+
+def test_a_missing_device_is_named():
+    node, pod = sized_node("n1"), asking()
+    node.metadata.annotations[device_files.PRESENT] = "/dev/dri/card0"
+    pod.metadata.annotations[device_files.NEEDED] = "/dev/dri\n/dev/ttyUSB0"
+    state = state_of(node)
+    assert plain_summary(state.try_pod(pod)) == "the only node lacks the device /dev/ttyUSB0"
+    assert smallest_change(pod, state) == "plug /dev/ttyUSB0 into n1; then it fits on n1"
 
 
 def test_a_node_names_each_constraint_once():

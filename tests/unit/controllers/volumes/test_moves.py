@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from h9s._pb.core_pb2 import Namespace
+from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
@@ -153,7 +154,12 @@ def story_of_a_folder() -> Story:
     return story
 
 
-HIDING = {"claim_name": "host-srv-notes", "move": True, "node_name": "n2", "hide_from": ["saver"]}
+HIDING: dict[str, Any] = {
+    "claim_name": "host-srv-notes",
+    "move": True,
+    "node_name": "n2",
+    "hide_from": ["saver"],
+}
 
 
 @pytest.mark.parametrize(
@@ -161,7 +167,7 @@ HIDING = {"claim_name": "host-srv-notes", "move": True, "node_name": "n2", "hide
     [
         ({"why_no_backups": "there is no target"}, {}, "since there is no target"),
         ({}, {backups.INCLUDE: "false"}, "an annotation excludes it"),
-        ({"namespace": Namespace(metadata={"labels": {backups.EXCLUDED: "true"}})}, {}, "the label"),
+        ({"namespace": Namespace(metadata=ObjectMeta(labels={backups.EXCLUDED: "true"}))}, {}, "the label"),
     ],
 )
 def test_hiding_a_folder_needs_backups_of_it_or_the_word_that_there_are_none(facts, annotations, cause):
