@@ -86,7 +86,12 @@ def on_host_folder(sighting: Sighting, paths: Mapping[str, bool], *, twin: bool)
 def on_replaced_folder(sighting: Sighting, folder: str, claim: str) -> Iterator[Finding]:
     """Judge a container if it mounts a folder whose place a claim has taken, or is about to take."""
     container = sighting.container
-    mounts = [mount for mount in container.mounts if folder in mount.folders]
+    # A monitor that mounts `/` has no interest in this folder.
+    mounts = [
+        each
+        for each in container.mounts
+        if folder in each.folders and not host_folders.is_system_path(each.source)
+    ]
     if not mounts:
         return
     mount = max(mounts, key=lambda each: each.writes)

@@ -79,8 +79,7 @@ class DockerChecks:
     async def _ask(self, client: Client, new: NewVolumes, reporter: Reporter) -> Sequence[NodeDocker]:
         paths = {path for workload in self._workloads() for path in self._paths_of(workload)}
         paths.update(str(folder.path) for folder in self.copied)
-        has_new_volumes = bool(new.named or new.services)
-        if not (has_new_volumes or paths):
+        if not (new.named or new.services or paths):
             return ()
         question = FindInDockerRequest(
             namespace=self.request.stack.namespace,
@@ -97,7 +96,8 @@ class DockerChecks:
             return ()
         except UnsupportedError:
             answers = [NodeDocker(problem="the servers are not upgraded yet")]
-        if has_new_volumes:
+        # Most new services have no unnamed volumes, so a silent node is worth a warning only for named ones.
+        if new.named:
             _warn_of_silence(answers, reporter)
         return answers
 
