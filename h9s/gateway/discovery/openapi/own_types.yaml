@@ -180,6 +180,7 @@ StackOptions:
   routing: [string, "As --routing."]
   sharedNetworks: [string, "As --share-networks."]
   harmlessMiddlewares: [string, "As --harmless-middlewares."]
+  copiedFiles: [string, "As --copy-files. The gateway uses the copies that the stack has stored."]
 
 SubmittedStackStatus:
   name: [string, "The name of the stack."]

@@ -39,7 +39,7 @@ export class StackDraft {
     unmountVolumes: false,
     startEmpty: false,
   };
-  options = { dockerSocket: "", routing: "", sharedNetworks: "", harmlessMiddlewares: "" };
+  options = { dockerSocket: "", routing: "", sharedNetworks: "", harmlessMiddlewares: "", copiedFiles: "" };
   /** The values that the user has typed, by name. Null takes a value away. */
   variables = new Map();
   /** The stack's last revision, which the deploy expects; null for a stack that must be new. */

@@ -143,6 +143,9 @@ function optionsCard({ fields, options }, composeFiles = []) {
       textField("Harmless middlewares", options, "harmlessMiddlewares", {
         hint: ["As ", flag("--harmless-middlewares")],
       }),
+      textField("Copied files", options, "copiedFiles", {
+        hint: ["As ", flag("--copy-files"), ", for files that howbectl has stored"],
+      }),
     ),
   );
 }
