@@ -10,7 +10,7 @@ from h9s.cli.printers.objects import print_document
 from h9s.compose.files import shown
 from h9s.stacks.installation.check import LOSES, REFUSED, RUNS, Checked
 from h9s.stacks.installation.dependencies import PROXY, SERVICE, SIGN_IN
-from h9s.stacks.installation.findings import Remedy
+from h9s.stacks.installation.findings import MOVE_FOLDER, Remedy
 from h9s.stacks.installation.survival import AFTER_COMMANDS, SURVIVES, TIED, Reliance, Survival
 from h9s.syntax.control_characters import printable
 
@@ -29,6 +29,10 @@ _ROLES = {PROXY: "the proxy", SIGN_IN: "the sign-in", SERVICE: "a service"}
 _ASSUMED = (
     "Survival assumes a cluster with --default-storage replicated, and that network shares and whatever else"
     " is outside these stacks keep running."
+)
+_MOVED_FOLDERS = (
+    "After `volume move`, a stack no longer uses its host folder. If other programs exchange files with it"
+    " there, use a network share instead."
 )
 _EMPTY_VOLUMES = (
     "A deploy starts named volumes empty. `howbectl stack import` copies Docker's data into them."
@@ -52,6 +56,9 @@ def print_check(stacks: Sequence[Checked], skipped: Sequence[str], output: str, 
         if survivals:
             lines.append(", ".join(f"{_SURVIVAL_WORDS[each]}: {n}" for each, n in survival_counts.items()))
             lines.append(_ASSUMED)
+        remedies = (remedy for each in stacks if each.survival for remedy in each.survival.remedies)
+        if any(remedy.kind == MOVE_FOLDER for remedy in remedies):
+            lines.append(_MOVED_FOLDERS)
         if any(each.has_named_volumes for each in stacks):
             lines.append(_EMPTY_VOLUMES)
         if not notes and any(each.notes for each in stacks):

@@ -6,7 +6,6 @@ import ctypes
 import os
 from pathlib import Path
 
-from h9s.files.mount_table import file_system_types as file_system_types
 from h9s.files.mount_table import read_mount_table, unescaped
 
 #: Where NFS and SMB volumes are mounted, in the howbelet's data directory.

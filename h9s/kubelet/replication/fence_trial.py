@@ -17,7 +17,7 @@ import shutil
 from pathlib import Path
 
 from h9s.api.volumes import replication
-from h9s.kubelet.kernel import linux_mounts
+from h9s.files.mount_table import file_system_types
 from h9s.kubelet.replication import block_devices, drbd, fencing, metadata
 from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import MIB
@@ -83,7 +83,7 @@ def _cause(helper: Path) -> str:
     """Return the likely reason why the kernel cannot run the helper, and the remedy, as the end of a
     sentence."""
     if os.statvfs(helper).f_flag & os.ST_NOEXEC:
-        point = shlex.quote(max(filter(helper.is_relative_to, linux_mounts.file_system_types()), key=len))
+        point = shlex.quote(max(filter(helper.is_relative_to, file_system_types()), key=len))
         return (
             f"because its file system is mounted with noexec: run `mount -o remount,bind,exec {point}`, and "
             "remove noexec from /etc/fstab"

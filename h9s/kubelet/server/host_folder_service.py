@@ -26,8 +26,8 @@ from h9s._pb.meta_pb2 import ForeignContainer
 from h9s.api.stacks import foreign_containers
 from h9s.api.volumes import host_folders
 from h9s.errors import H9sError
-from h9s.kubelet.kernel import linux_mounts
-from h9s.kubelet.kernel.real_paths import is_on_network, real_paths
+from h9s.files.mount_table import file_system_types, is_on_network
+from h9s.kubelet.kernel.real_paths import real_paths
 from h9s.kubelet.nodes.foreign_watch import with_real_sources
 from h9s.kubelet.rpc.calls import Context, abort, require_apiserver
 from h9s.kubelet.runtime.foreign import ForeignObjects
@@ -80,7 +80,7 @@ class FoldersServer(host_folders_pb2_grpc.LocalFoldersServicer):
 
 
 def _look_at_all(paths: list[str]) -> NodeFolders:
-    types = linux_mounts.file_system_types()
+    types = file_system_types()
     return NodeFolders(folders={path: look_at(path, types) for path in paths})
 
 
@@ -88,7 +88,7 @@ def _complete(
     request: FindInDockerRequest, project: NodeDocker, containers: Sequence[ForeignContainer]
 ) -> NodeDocker:
     """Return the answer, from what the engine has said and what the disk shows."""
-    types = linux_mounts.file_system_types()
+    types = file_system_types()
     replacements = {each.key: each.replaced_by for each in request.volumes if each.replaced_by}
     copied = {key for key, path in replacements.items() if look_at(path, types).state == host_folders.FILLED}
     answer = NodeDocker(projects=project.projects)

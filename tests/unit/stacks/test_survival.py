@@ -19,7 +19,8 @@ from tests.unit.planning.three_servers import plan, server_node
 from tests.unit.stacks.installations import SOCKET, TRAEFIK, checked, mounting, printed, reported, stack
 
 GATEWAY = {"extra_hosts": ["host.docker.internal:host-gateway"]}
-ROUTED = {"expose": [80], "labels": ["traefik.http.routers.r.rule=Host(`a.test`)"]}
+ROUTER = "traefik.http.routers.r.rule=Host(`a.test`)"
+ROUTED = {"expose": [80], "labels": [ROUTER]}
 NFS = {"driver_opts": {"type": "nfs", "o": "addr=nas", "device": ":/export"}}
 BOUND = {"driver_opts": {"type": "none", "o": "bind", "device": "/srv/bound"}}
 VOLUMES = {"volumes": {"data": None, "share": NFS, "bound": BOUND}}
@@ -221,7 +222,7 @@ def test_a_tie_passes_through_a_chain_and_a_cycle_of_needs():
 
 
 def test_a_stack_does_not_need_what_only_the_web_pages_of_its_proxy_and_database_need():
-    guarded = ROUTED | {"labels": [*ROUTED["labels"], "traefik.http.routers.r.middlewares=ask"]}
+    guarded = {"expose": [80], "labels": [ROUTER, "traefik.http.routers.r.middlewares=ask"]}
     ask = "traefik.http.middlewares.ask.forwardauth.address=http://sso"
     stacks = reported(
         auth=stack(sso={"labels": [ask], "devices": ["/dev/tpm0"]}, shared="net"),
@@ -234,7 +235,7 @@ def test_a_stack_does_not_need_what_only_the_web_pages_of_its_proxy_and_database
 
 def test_the_move_of_a_folder_that_is_only_read_says_that_it_goes_stale():
     reported(a=mounting("/etc/letsencrypt:/certs:ro", "/srv/a:/a"))
-    assert printed().count("but: ") == 1
+    assert printed().count("but: ") == printed().count("no longer uses its host folder") == 1
     assert "will not see what programs of the machine write to /etc/letsencrypt" in printed()
 
 

@@ -349,17 +349,22 @@ def check_command(
     notes: bool,
     output: str,
 ) -> None:
-    """Check whether the stacks in a folder would run on h9s. This needs no cluster.
+    """Check whether the stacks in a folder would run on h9s, and survive a machine. This needs no cluster.
 
     The result for each stack is that it runs, loses a function, or is refused. The stacks are checked
     together, as one installation. The output lists the commands that deploy them, in the order in which to
-    run them. Images and machines are not checked.
+    run them. Of stacks with the same name, all but one get another. Images and machines are not checked.
+
+    The check also says whether each stack survives the loss of its machine, survives after the commands
+    that it lists, or is tied to one machine, and by what. That includes the stacks that it needs, such as
+    its proxy. It assumes a cluster with `--default-storage replicated`.
 
     A folder with a compose.yaml or docker-compose.yml is a stack. In other folders, each YAML file with
     `services` is one, unless another includes or extends it. Hidden folders and links to folders are left
     out. The limits are 1,000 stacks and 100,000 folders.
 
-    The exit code is 0 if all stacks run, 3 if one loses a function, and 1 if one is refused.
+    The exit code is 0 if all stacks run, 3 if one loses a function, and 1 if one is refused. Survival does
+    not change it.
     """
     from h9s.cli.stacks.checking import print_check
     from h9s.stacks.installation.check import check_installation
