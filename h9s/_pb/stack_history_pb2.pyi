@@ -367,6 +367,7 @@ class RevisionService(_message.Message):
     NEW_IMAGE_AT_FIELD_NUMBER: _builtins.int
     DIGEST_FIELD_NUMBER: _builtins.int
     PLAIN_FIELD_NUMBER: _builtins.int
+    LIKE_DOCKER_FIELD_NUMBER: _builtins.int
     image: _builtins.str
     built: _builtins.bool
     """The image was built by a deploy."""
@@ -376,6 +377,8 @@ class RevisionService(_message.Message):
     """The registry's digest of the image that its pods ran, if that is known."""
     plain: _builtins.bool
     """It had the values of its variables in its pods' spec, as an earlier release deployed it."""
+    like_docker: _builtins.bool
+    """Its pods had the annotation `h9s.io/like-docker`, which an earlier release did not set."""
     def __init__(
         self,
         *,
@@ -384,10 +387,11 @@ class RevisionService(_message.Message):
         new_image_at: _builtins.str = ...,
         digest: _builtins.str = ...,
         plain: _builtins.bool = ...,
+        like_docker: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["built", b"built", "digest", b"digest", "image", b"image", "new_image_at", b"new_image_at", "plain", b"plain"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["built", b"built", "digest", b"digest", "image", b"image", "like_docker", b"like_docker", "new_image_at", b"new_image_at", "plain", b"plain"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -53,6 +53,9 @@ HEALTH_CHECK = "h9s.io/health-check"
 #: On a pod: `true` gives it Docker's resolver at 127.0.0.11, and no variables for Services, such as
 #: `KUBERNETES_SERVICE_HOST`.
 LIKE_DOCKER = "h9s.io/like-docker"
+#: On a pod: `true` runs the program under Docker's init, as `docker run --init` does. The pod's containers
+#: then do not share their processes, whatever `shareProcessNamespace` says.
+INIT = "h9s.io/init"
 #: On a pod: `true` lets its Services reach it as soon as it runs, ready or not.
 REACH_UNREADY = "h9s.io/reach-unready"
 #: On a pod template: when a deploy last found that the name of its image means another image.

@@ -193,8 +193,10 @@ def _privileges(service: Service) -> None:
     keys.accept("pid", "host")
     keys.accept("ipc", "host", "private", "shareable")
     pod |= {"hostPID": keys.peek("pid") == "host", "hostIPC": keys.peek("ipc") == "host"}
-    # With a shared process namespace, the pod's sandbox is process 1 and reaps orphans, as Docker's init
-    # does.
+    if keys.boolean("init") and service.is_like_docker:
+        service.annotations[stack_labels.INIT] = "true"
+    # This is for nodes of 0.4.0, which ignore that annotation, and for pods that lack it. With a shared
+    # process namespace, the pod's sandbox is process 1 and reaps orphans.
     if keys.boolean("init") and not pod["hostPID"]:
         pod["shareProcessNamespace"] = True
 

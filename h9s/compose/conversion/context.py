@@ -71,6 +71,8 @@ class Stack:
     secret_names: SecretNames = field(default_factory=SecretNames)
     #: The services that keep the values of variables in their pods' spec.
     plain_services: Collection[str] = ()
+    #: The services whose pods stay without the annotation `LIKE_DOCKER`.
+    spared_services: Collection[str] = ()
     #: The names that the Secrets have got so far, by `content_key`.
     named_secrets: dict[str, str] = field(default_factory=dict)
     #: The services that have values of variables, whether in a Secret or not.
@@ -204,6 +206,11 @@ class Service:
         name = label_value(self.name)
         self.stack.services_with_values.add(name)
         return name not in self.stack.plain_services
+
+    @property
+    def is_like_docker(self) -> bool:
+        """Whether the service gets what earlier releases left out of a container's surroundings."""
+        return label_value(self.name) not in self.stack.spared_services
 
     @property
     def object_name(self) -> str:

@@ -62,6 +62,8 @@ class Deployed:
     #: The services that keep the values of variables in their pods' spec, instead of getting them from
     #: Secrets.
     plain_services: Collection[str] = ()
+    #: The services whose pods stay without the annotation `LIKE_DOCKER`, as an earlier release deployed them.
+    spared_services: Collection[str] = ()
 
 
 @dataclass(frozen=True)

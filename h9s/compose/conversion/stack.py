@@ -115,6 +115,7 @@ def convert(
         frozenset(deployed.externals),
         deployed.secret_names,
         deployed.plain_services,
+        deployed.spared_services,
     )
     for section in SECTIONS:
         # `take` marks a key as converted, so that it causes no warning. An entry that no service uses needs

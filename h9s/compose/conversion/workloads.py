@@ -254,6 +254,8 @@ def _template(service: Service) -> Model:
         "labels": labels["labels"] | service.labels | service.stack.selector(service.name),
         "annotations": labels["annotations"] | annotations["annotations"] | service.annotations,
     }
+    if service.is_like_docker:
+        metadata["annotations"][stack_labels.LIKE_DOCKER] = "true"
     # Docker gives a container neither a token nor variables such as DB_PORT=tcp://...
     spec = {"automountServiceAccountToken": False, "enableServiceLinks": False, **_filled(service.pod)}
     spec.setdefault("containers", [service.container])

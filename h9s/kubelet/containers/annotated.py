@@ -44,6 +44,18 @@ def groups_of(pod: core_pb2.Pod, container: core_pb2.Container) -> tuple[str, ..
     return _entries(pod, container, stack_labels.GROUPS, ",", str)
 
 
+def has_init(pod: core_pb2.Pod, container: core_pb2.Container) -> bool:
+    """Return whether the container's program runs under Docker's init."""
+    return value_of(pod, container, stack_labels.INIT) == "true"
+
+
+def shares_processes(pod: core_pb2.Pod) -> bool:
+    """Return whether the pod's containers see each other's processes. An init must be process 1, so they do
+    not if one of them has an init."""
+    containers = (*pod.spec.init_containers, *pod.spec.containers)
+    return pod.spec.share_process_namespace and not any(has_init(pod, each) for each in containers)
+
+
 def name_servers(pod: core_pb2.Pod) -> tuple[str, ...]:
     """Return the pod's own servers for names outside the cluster. Raises InvalidError."""
     return _of_all(pod, stack_labels.DNS, container_extras.name_server)

@@ -11,7 +11,7 @@ from h9s.api.stacks import stack_labels
 from h9s.api.workloads import pods
 from h9s.errors import InvalidError
 from h9s.kubelet.containers import container_roles, etc_files
-from h9s.kubelet.containers.annotated import extras_of
+from h9s.kubelet.containers.annotated import extras_of, has_init, shares_processes
 from h9s.kubelet.containers.environment import expand
 from h9s.kubelet.containers.run_options import ContainerConfigError
 from h9s.kubelet.containers.security_context import non_root_problem, security_of, sysctls_of
@@ -171,7 +171,8 @@ def container_config(
         image_user=image_user,
         host_pid=pod.spec.host_pid,
         host_ipc=pod.spec.host_ipc,
-        shared_processes=pod.spec.share_process_namespace,
+        shared_processes=shares_processes(pod),
+        has_init=has_init(pod, container),
         target_id=target_id,
         stdin=container.stdin,
         stdin_once=container.stdin_once,

@@ -124,6 +124,8 @@ def container_body(
         host_config["PidMode"] = "host" if config.host_pid else sandbox
     elif config.target_id:
         host_config["PidMode"] = f"container:{config.target_id}"
+    if config.has_init:
+        host_config["Init"] = True
     _add_extras(host_config, config.extras)
     # A tmpfs replaces any other mount at its path.
     if mounts := [each for each in config.mounts if each.container_path not in host_config.get("Tmpfs", ())]:

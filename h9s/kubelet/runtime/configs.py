@@ -162,6 +162,8 @@ class ContainerConfig:
     host_ipc: bool = False
     #: Its processes and those of the pod's other containers see each other.
     shared_processes: bool = False
+    #: Its process 1 is the runtime's init, which passes signals on to the program and reaps orphans.
+    has_init: bool = False
     #: The running container whose PID namespace it joins, if any.
     target_id: str = ""
     stdin: bool = False

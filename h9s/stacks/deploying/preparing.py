@@ -1,9 +1,10 @@
 """Works out the objects that a deploy wants, from the project and from what the stack has now.
 
-Two things keep a service's pods from being replaced without need:
+Three things keep a service's pods from being replaced without need:
 
 - A service that an earlier release has deployed has the values of variables in its pods' spec. It stays
   *plain* for as long as nothing else replaces its pods, and then gets them from a Secret.
+- Some of those services are *spared* the annotation `LIKE_DOCKER` for as long (see `like_docker`).
 - A service keeps the mark with which a new image once replaced its pods (see `h9s.stacks.new_images`).
 
 A service also becomes plain if it would need a new Secret, and the user cannot add one.
@@ -22,7 +23,7 @@ from h9s.api.stacks import syncs
 from h9s.api.stacks.updates import REHEARSAL
 from h9s.compose import Deployed
 from h9s.errors import RefusedError
-from h9s.stacks.deploying import converting
+from h9s.stacks.deploying import converting, like_docker
 from h9s.stacks.deploying.converting import Converted
 from h9s.stacks.deploying.existing import Author, Existing
 from h9s.stacks.deploying.request import Caller, DeployRequest
@@ -59,11 +60,14 @@ class Preparation:
         if self.request.rollback is not None:
             restored = self.request.rollback.revision
             plain = [name for name, service in restored.services.items() if service.plain]
-            converted = await self._convert(images, plain)
+            spared = [name for name, service in restored.services.items() if not service.like_docker]
+            converted = await self._convert(images, plain, spared)
             marks = {name: service.new_image_at for name, service in restored.services.items()}
         else:
             converted, new_marks = await self._convert_with_few_restarts(images)
             marks = current_marks(converted.conversion.objects, self.existing.workloads) | new_marks
+            for warning in like_docker.warnings(self.existing.workloads, converted.conversion.objects):
+                self.caller.reporter.warn(warning)
         if converted.plain_services:
             self._warn_of_plain_services(converted.plain_services)
         objects = with_marks(converted.conversion.objects, marks)
@@ -81,13 +85,15 @@ class Preparation:
     async def _convert_with_few_restarts(self, images: Mapping[str, str]) -> tuple[Converted, dict[str, str]]:
         """Return the conversion, and the marks of the services that get a new image.
 
-        The services that may be plain are first converted as plain. If the pods of one would be replaced all
-        the same, the project is converted again without it.
+        The services that may be plain or spared are first converted that way. If the pods of one would be
+        replaced all the same, the project is converted again without it.
         """
         workloads = self.existing.workloads
-        converted = await self._convert(images, converting.services_that_may_be_plain(workloads))
+        spared = like_docker.services_to_spare(workloads)
+        converted = await self._convert(images, converting.services_that_may_be_plain(workloads), spared)
         new_marks = await self._new_marks(converted)
-        if not converted.plain_services or self.author.secrets_denial:
+        plain = converted.plain_services
+        if not spared and (not plain or self.author.secrets_denial):
             return converted, new_marks
         keeping = await self.caller.compute_objects(
             partial(
@@ -100,22 +106,28 @@ class Preparation:
         for workload in workloads:
             if service_of(workload) in new_marks:
                 keeping -= services_in(workload)
-        if not converted.plain_services <= keeping:
-            converted = await self._convert(images, converted.plain_services & keeping)
+        # A user who cannot add Secrets has no other choice than plain services.
+        still_plain = plain if self.author.secrets_denial else plain & keeping
+        if still_plain != plain or not spared <= keeping:
+            converted = await self._convert(images, still_plain, spared & keeping)
         return converted, new_marks
 
-    async def _convert(self, images: Mapping[str, str], plain_services: Collection[str]) -> Converted:
-        converted = await self._convert_once(images, plain_services)
+    async def _convert(
+        self, images: Mapping[str, str], plain_services: Collection[str], spared_services: Collection[str]
+    ) -> Converted:
+        converted = await self._convert_once(images, plain_services, spared_services)
         if self.author.secrets_denial:
             # Such a user could deploy with earlier releases, and still can.
             lacking = converting.services_with_new_secrets(converted.conversion, self.existing)
             if lacking:
-                return await self._convert_once(images, {*plain_services, *lacking})
+                return await self._convert_once(images, {*plain_services, *lacking}, spared_services)
         return converted
 
-    async def _convert_once(self, images: Mapping[str, str], plain_services: Collection[str]) -> Converted:
+    async def _convert_once(
+        self, images: Mapping[str, str], plain_services: Collection[str], spared_services: Collection[str]
+    ) -> Converted:
         request = self.request
-        deployed = replace(self.deployed, plain_services=plain_services)
+        deployed = replace(self.deployed, plain_services=plain_services, spared_services=spared_services)
         return await self.caller.compute_files(
             partial(
                 converting.convert_stack, request.stack, request.project, deployed, images, request.source

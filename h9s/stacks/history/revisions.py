@@ -21,6 +21,7 @@ from h9s.api.stacks.stack_history import (
     Difference,
     deployed_object,
 )
+from h9s.api.stacks.stack_labels import is_like_docker
 from h9s.api.stacks.stack_names import BUILT_PREFIX
 from h9s.api.volumes import host_folders
 from h9s.diagnosis.verdict import listed
@@ -69,6 +70,7 @@ def services_of(objects: Iterable[ApiObject], plain_services: Collection[str]) -
                     built=image.startswith(BUILT_PREFIX),
                     new_image_at=mark_of(workload),
                     plain=name in plain_services,
+                    like_docker=is_like_docker(workload.spec.template),
                 )
     return services
 

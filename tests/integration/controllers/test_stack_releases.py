@@ -6,6 +6,7 @@ import pytest
 
 from h9s._pb.config_pb2 import Secret
 from h9s.api.manifests.codec import load_manifests
+from h9s.api.stacks.stack_labels import is_like_docker
 from h9s.api.workloads import pods
 from h9s.apiserver.secret_encryption import SecretKey, save_keys
 from h9s.stacks.members import Workload, service_of
@@ -51,19 +52,48 @@ def changed(before, after):
     return sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name))
 
 
-async def test_a_stack_of_the_last_release_gets_its_first_revision_and_keeps_its_pods(site):
+def like_docker(templates):
+    return sorted(name for name, (_, template) in templates.items() if is_like_docker(template))
+
+
+async def test_the_next_deploy_replaces_the_pods_of_the_last_release_once_and_runs_no_task_again(site):
+    await site.deploy(released=True)
+    released = await site.templates()
+    assert "the pods of db, web, worker are replaced, so that they get Docker's" in await site.deploy()
+    templates = await site.templates()
+    assert changed(released, templates) == like_docker(templates) == ["db", "web", "worker"]
+    assert "s3cret-word" not in str(templates["db"])
+
+    await site.plane.until_quiet(seconds=0.3)
+    running = await site.pods()
+    assert "Docker's resolver" not in await site.deploy() + await site.run("stack redeploy shop")
+    assert (await site.templates(), await site.pods()) == (templates, running)
+    assert (await site.stored("TOKEN"), await site.gap()) == ({1: "t0ken-text"}, [])
+
+    site.write(SHOP.replace("migrate ${PASSWORD}", "migrate --all ${PASSWORD}"), **VARIABLES)
+    await site.deploy()
+    assert "migrate" in like_docker(await site.templates())
+    await site.run("stack rollback shop")
+    after = await site.templates()
+    assert like_docker(after) == ["db", "web", "worker"]
+    assert after["migrate"][1].spec == released["migrate"][1].spec
+
+
+async def test_services_of_the_last_release_whose_unnamed_volumes_end_with_their_pods_keep_them(site):
+    for_swarm = SHOP.replace(":1\n", ":1\n    deploy: {replicas: 1}\n")
+    site.write(for_swarm, **VARIABLES)
     await site.deploy(released=True)
     templates, running = await site.templates(), await site.pods()
     for _ in range(2):
-        await site.deploy()
+        assert "the pods of db, web, worker stay, because their unnamed volumes" in await site.deploy()
         await site.run("stack redeploy shop")
     assert (await site.templates(), await site.pods()) == (templates, running)
     assert (await site.stored("TOKEN"), await site.gap()) == ({1: "t0ken-text"}, [])
 
-    site.write(SHOP.replace("db:1", "db:2"), **VARIABLES)
+    site.write(for_swarm.replace("db:1", "db:2"), **VARIABLES)
     await site.deploy()
     after = await site.templates()
-    assert changed(templates, after) == ["db"]
+    assert changed(templates, after) == like_docker(after) == ["db"]
     assert "s3cret-word" not in str(after["db"])
     assert "secret_key_ref" in str(after["db"])
 
@@ -85,7 +115,8 @@ async def test_a_deploy_of_the_last_release_is_a_gap_that_is_not_written_back(si
     assert await site.templates() == templates
 
     await site.deploy()
-    assert changed(templates, await site.templates()) == []
+    # The last release has taken away what makes these pods like Docker's.
+    assert changed(templates, await site.templates()) == ["db", "web"]
     assert "deployment.apps/worker was deleted" in (await site.history()).revisions[1].gap
 
 
@@ -125,9 +156,12 @@ async def test_an_apply_of_printed_manifests_is_a_gap_that_is_not_written_back(s
     assert "no longer as revision 1 left it" in await site.refusal("stack redeploy shop")
     assert "db:2" in str((await site.templates())["db"])
 
-    running = await site.pods()
+    applied, running = await site.templates(), await site.pods()
     await site.deploy()
-    assert await site.pods() <= running
+    if released:
+        assert changed(applied, await site.templates()) == ["db", "web", "worker"]
+    else:
+        assert await site.pods() <= running
     assert (await site.numbers(), await site.gap()) == ([1, 2], [])
 
 
@@ -167,8 +201,8 @@ async def test_an_apiserver_of_the_last_release_stores_revisions(tmp_path):
             site = Site(admin, tmp_path)
             site.write(SHOP, **VARIABLES)
             await site.deploy("-d", released=True)
-            templates = await site.templates()
             await site.deploy("-d")
+            templates = await site.templates()
             site.write(SHOP, **VARIABLES | {"TOKEN": "other-text"})
             await site.deploy("-d")
             assert changed(templates, await site.templates()) == ["web", "worker"]

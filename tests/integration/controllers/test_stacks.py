@@ -65,11 +65,12 @@ async def test_routes_are_held_and_released_when_both_releases_deploy(tmp_path):
         )
 
     async def deploy(python, stack, services, options="-d"):
+        """Return the objects that the deploy has changed."""
         done = await howbectl(
             python, f"stack deploy {options} -c - {stack}", json.dumps({"services": services})
         )
         assert done.returncode == 0, done.stderr
-        return {line.split()[-1] for line in done.stdout.splitlines()}
+        return {line.split()[0] for line in done.stdout.splitlines() if not line.endswith(" unchanged")}
 
     def closed():
         ingresses = plane.all(Ingress)
@@ -80,12 +81,13 @@ async def test_routes_are_held_and_released_when_both_releases_deploy(tmp_path):
         await deploy(old, "old", routed("web"))
         await deploy(old, "elsewhere", routed("websecure"))
         await deploy(new, "new", routed("web"), options="")
-        assert await deploy(old, "new", routed("web")) == {"unchanged"}
+        # The releases differ only in the pods.
+        assert await deploy(old, "new", routed("web")) == {"deployment.apps/web"}
 
         await deploy(old, "edge", traefik_stack("office"))
         await plane.until(lambda: closed() == {"old", "new"})
-        assert await deploy(old, "edge", traefik_stack("office")) == {"unchanged"}
-        assert await deploy(new, "elsewhere", routed("websecure")) == {"unchanged"}
+        assert await deploy(old, "edge", traefik_stack("office")) == set()
+        assert await deploy(new, "elsewhere", routed("websecure")) == {"deployment.apps/web"}
         assert closed() == {"old", "new"}
         said = (await howbectl(new, "why stack/new")).stdout
         assert "howbectl stack redeploy new -n new" in " ".join(said.split())

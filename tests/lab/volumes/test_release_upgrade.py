@@ -169,6 +169,10 @@ class Site:
     def await_page(self, stack):
         eventually(lambda: self.page(stack) == stack)
 
+    def await_resolver(self, stack):
+        lookup = f"howbectl exec -n {stack} deployment/web -- nslookup -type=a web. 127.0.0.11 2>&1 || true"
+        eventually(lambda: "Name:" in self.cluster.shell(CLIENT, lookup))
+
     def containers(self):
         return [
             self.cluster.shell(name, "docker ps -q --no-trunc --filter name=_db --filter name=_web")
@@ -314,10 +318,12 @@ def upgrade_under_load(site):
         versions = "howbectl get nodes -o 'jsonpath={.items[*].status.nodeInfo.kubeletVersion}'"
         assert site.run(versions).split() == [f"v{NEW_VERSION}"] * len(lab.topology.hosts)
         assert (site.containers(), site.pods()) == (before, pods)
-        give_stacks_their_first_revisions(site)
-        assert (site.containers(), site.pods()) == (before, pods)
-        await_writes()
         assert [site.page(stack) for stack in STACKS] == list(STACKS)
+        # A run leaves a folder alone that no commit has changed.
+        site.run("howbectl sync now home")
+        assert (site.containers(), site.pods()) == (before, pods)
+        give_stacks_their_first_revisions(site)
+        await_writes()
         site.require_settings(cluster.guests[0])
         site.run("howbectl create -f -", text=FAILING_JOB)
         eventually(lambda: "after-reboot" in (site.folder / "log").read_text())
@@ -338,15 +344,14 @@ def upgrade_under_load(site):
 def give_stacks_their_first_revisions(site):
     for stack in PORTS:
         site.deploy(stack)
-    site.run("howbectl sync now home")
-    # A run leaves a folder alone that no commit has changed.
     site.run(f"howbectl sync now home --redeploy {SYNCED}")
     for stack in STACKS:
         (revision,) = site.revisions(stack)
         assert (revision.number, revision.git.sync) == (1, "home" if stack == SYNCED else "")
-        # A changed template would replace the pods a moment later.
-        replica_sets = site.run(f"howbectl get replicasets -n {stack} -o name").split()
-        assert len(replica_sets) == (1 if stack == SYNCED else 2)
+        # This deploy replaces each pod once, for Docker's resolver.
+        assert all(each.like_docker for each in revision.services.values())
+        site.await_resolver(stack)
+        site.await_page(stack)
 
 
 def go_on_working(site):

@@ -17,6 +17,7 @@ AS_IN_COMPOSE = {
     "h9s.io/restart": "on-failure",
     "h9s.io/health-check": "image",
     "h9s.io/reach-unready": "true",
+    "h9s.io/like-docker": "true",
 }
 
 
