@@ -44,6 +44,7 @@ def convert_container(service: Service) -> None:
     _resources(service)
     extras.convert_ulimits(service)
     extras.convert_devices(service)
+    extras.note_logging(service)
     if keys.boolean("use_api_socket"):
         # Reading the project has added the mount of the socket.
         keys.note("use_api_socket", "the container gets Docker's socket, but not your logins to registries")
@@ -181,6 +182,15 @@ def _privileges(service: Service) -> None:
                 security["allowPrivilegeEscalation"] = False
             case ["seccomp", "unconfined"]:
                 security["seccompProfile"] = {"type": "Unconfined"}
+            case ["seccomp", "builtin"] | ["no-new-privileges", "false"]:
+                # These are Docker's defaults.
+                pass
+            case ["seccomp", _]:
+                text = "ignored: if the program needs more than Docker's own profile, use seccomp=unconfined"
+                keys.lose("security_opt", text, about=option)
+            case ["systempaths", "unconfined"] if "privileged" not in security:
+                text = "ignored: only a privileged container sees all of /proc and /sys"
+                keys.lose("security_opt", text, about=option)
             case ["apparmor", "unconfined"]:
                 security["appArmorProfile"] = {"type": "Unconfined"}
             case ["apparmor", profile]:

@@ -44,6 +44,12 @@ _REPLACEMENTS = {
         "it finds no VIRTUAL_HOST with either socket: x-h9s-host gives a service a route and a certificate"
     ),
 }
+#: The labels with which a service asks one of these programs for work that it depends on, by program.
+_ORDERS = {
+    "ofelia": re.compile(r"ofelia\.job-.*"),
+    "swarm-cronjob": re.compile(r"swarm\.cronjob\.schedule"),
+    "docker-volume-backup": re.compile(r"docker-volume-backup\.\w+-(pre|post)"),
+}
 OF_THE_VIEW = (
     "the cluster's docker.sock only lists containers: it has no logs or statistics, and cannot change "
     "anything"
@@ -130,6 +136,17 @@ def note_socket_folder(service: Service) -> None:
         keys.lose("volumes", f"{_OF_ONE_MACHINE}; {replacement}")
     elif _COLLECTORS.fullmatch(program) and service.deploy.peek("mode") != "global":
         keys.lose("volumes", f"{_OF_ONE_MACHINE}; {_RUN_EVERYWHERE}")
+
+
+def note_unread_labels(service: Service) -> None:
+    """Warn of labels that ask a program for work, such as a scheduled command, which it cannot do here.
+
+    That program may be in another stack, whose own loss does not say which services it concerns.
+    """
+    labels = [*(service.keys.peek("labels") or ()), *(service.deploy.peek("labels") or ())]
+    for program, pattern in _ORDERS.items():
+        if any(map(pattern.fullmatch, labels)):
+            service.keys.lose("labels", f"{program} cannot act on these labels; {replacement_for(program)}")
 
 
 def add_grant(stack: Stack, origin: Keys) -> None:

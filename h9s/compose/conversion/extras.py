@@ -82,3 +82,15 @@ def convert_name_servers(service: Service) -> None:
                 annotate(service, stack_labels.DNS, container_extras.name_server(text))
             except ValueError:
                 keys.note("dns", f"{text} is ignored: the cluster's DNS cannot forward queries to it")
+
+
+def note_logging(service: Service) -> None:
+    """Report a logging driver that sends the logs to another program as a lost function."""
+    driver = (service.keys.peek("logging") or {}).get("driver") or "local"
+    if driver not in ("json-file", "local", "none", "journald"):
+        service.keys.lose(
+            "logging",
+            "the logs stay on the node, for howbectl logs: to send them on, run a collector with"
+            " deploy.mode: global",
+            about=driver,
+        )

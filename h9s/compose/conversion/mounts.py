@@ -28,7 +28,6 @@ from h9s.compose.conversion.traefik.proxy import is_socket
 from h9s.compose.project import Model
 from h9s.errors import InvalidError
 
-_PROPAGATIONS = {"rslave": "HostToContainer", "slave": "HostToContainer"}
 #: The name under which copied files lie in a Secret or ConfigMap volume. Mounting this subPath hides the
 #: volume's own symbolic links from the container.
 _COPY = "copy"
@@ -126,7 +125,7 @@ def _bind(service: Service, entry: Keys, target: str, folders: Folders, *, read_
     source = entry.take("source")
     options = entry.section("bind")
     must_exist = "create_host_path" in options and not options.boolean("create_host_path")
-    options.accept("propagation", "private", "rprivate", *_PROPAGATIONS)
+    propagation = _propagation(service, options, is_local=bool(entry.peek("local")))
     if is_socket(source) and convert_socket(service, entry, target):
         entry.take("local")
         return
@@ -152,8 +151,26 @@ def _bind(service: Service, entry: Keys, target: str, folders: Folders, *, read_
             host_path["type"] = "File"
     elif must_exist:
         options.note("create_host_path", "ignored: a missing path is created as a folder")
-    propagation = _PROPAGATIONS.get(options.peek("propagation"), "")
     _mount(service, {"hostPath": host_path}, target, read_only=read_only, mountPropagation=propagation)
+
+
+def _propagation(service: Service, options: Keys, *, is_local: bool) -> str:
+    """Return the `mountPropagation` of a bind: in which directions the mounts below it are passed on."""
+    written = options.take("propagation", "")
+    if written in ("slave", "rslave"):
+        return "HostToContainer"
+    if written not in ("shared", "rshared"):
+        return ""
+    security = service.container["securityContext"]
+    if is_local:
+        options.lose("propagation", "ignored: the service gets a copy of the folder; use its absolute path")
+        return ""
+    if security.get("privileged"):
+        return "Bidirectional"
+    # A container without these capabilities cannot mount anything, so it has nothing to pass on.
+    if {"SYS_ADMIN", "ALL"} & {*security.get("capabilities", {}).get("add", ())}:
+        options.lose("propagation", "its own mounts reach the machine only with privileged: true")
+    return "HostToContainer"
 
 
 def _local(service: Service, entry: Keys, target: str, folders: Folders, *, read_only: bool) -> bool:

@@ -25,7 +25,7 @@ from h9s.compose.conversion.builds import build_of
 from h9s.compose.conversion.container import convert_container
 from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.descriptions import add_description, outlast_proxies
-from h9s.compose.conversion.docker_view_mounts import add_grant, note_socket_folder
+from h9s.compose.conversion.docker_view_mounts import add_grant, note_socket_folder, note_unread_labels
 from h9s.compose.conversion.exchange_folders import note_exchange_folders
 from h9s.compose.conversion.host_folder_claims import Deployed, Folder, Folders
 from h9s.compose.conversion.hosts import read_hosts
@@ -238,6 +238,7 @@ def _service(service: Service, image: str | None, folders: Folders, borrowed: Bo
     convert_mounts(service, borrowed.of(service.name), folders)
     convert_placement(service)
     note_socket_folder(service)
+    note_unread_labels(service)
     return service
 
 

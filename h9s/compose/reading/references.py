@@ -10,6 +10,7 @@ from h9s.compose.project import MAX_PROBLEMS, Model, Places, refuse
 from h9s.syntax.suggestions import suggestion
 
 _SOCKET = "/var/run/docker.sock"
+_NETWORK_MODES = ("", "host", "none", "bridge", "default")
 
 
 def resolve(model: Model, inactive: Mapping[str, Model], places: Places) -> list[str]:
@@ -22,7 +23,7 @@ def resolve(model: Model, inactive: Mapping[str, Model], places: Places) -> list
     services = model["services"]
     problems: list[str] = []
     for name, service in services.items():
-        _name_network_owner(service, services)
+        _resolve_network_mode(service, model)
         _add_implied(service, model)
         if not service.get("image") and "build" not in service and "provider" not in service:
             problems.append(places.describe(("services", name), "a service needs image or build"))
@@ -48,14 +49,23 @@ def resolve(model: Model, inactive: Mapping[str, Model], places: Places) -> list
         raise places.error(("services", cycle[0], "depends_on"), text) from None
 
 
-def _name_network_owner(service: Model, services: Mapping[str, Model]) -> None:
-    """Turn `network_mode: container:NAME` into `service:SERVICE` if the container is one of the project."""
-    kind, _, container = service.get("network_mode", "").partition(":")
-    if kind != "container":
-        return
-    for name, other in services.items():
-        if other.get("container_name") == container:
-            service["network_mode"] = f"service:{name}"
+def _resolve_network_mode(service: Model, model: Model) -> None:
+    """Rewrite a `network_mode` that uses one of Docker's own names in the terms of the project.
+
+    The name of one of the project's containers becomes that of its service. The name of a network becomes an
+    external network, unless the project has another network under that key.
+    """
+    mode = service.get("network_mode", "")
+    kind, colon, container = mode.partition(":")
+    if kind == "container":
+        for name, other in model["services"].items():
+            if other.get("container_name") == container:
+                service["network_mode"] = f"service:{name}"
+    elif not colon and mode not in _NETWORK_MODES and not service.get("networks"):
+        network = model["networks"].setdefault(mode, {"external": True})
+        if network.get("name", mode if network.get("external") else "") == mode:
+            del service["network_mode"]
+            service["networks"] = {mode: None}
 
 
 def _add_implied(service: Model, model: Model) -> None:

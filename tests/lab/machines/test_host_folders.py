@@ -84,7 +84,10 @@ def test_all_services_go_to_the_machine_that_has_the_folder_and_stay(site):
     bound = {"driver_opts": {"type": "none", "o": "bind", "device": "/srv/shop/db"}}
     said = site.deploy("shop", services, volumes={"state": None, "bound": bound})
     assert "/srv/shop: its services stay on node h3" in said
-    assert "Warning" not in said.replace("Warning: standard input", "")
+    # The only lost function is that the image cannot be pulled.
+    (loss, summary) = (line for line in said.splitlines() if "LOST FUNCTION" in line)
+    assert "busybox: it cannot be pulled" in loss
+    assert "Warning" not in said.replace(loss, "").replace(summary, "").replace("Warning: standard input", "")
     assert site.read("shop", "saver", "/source/rows") == "three"
     site.replace_pods("shop")
     assert set(site.nodes("shop").values()) == {"h3"}

@@ -220,3 +220,57 @@ def test_the_network_of_a_container_is_no_loss_if_that_is_a_service_of_the_stack
     assert not found.losses
     assert [each["name"] for each in found.template("vpn")["spec"]["containers"]] == ["vpn", "web"]
     assert losers(stack(web=guest)) == ["web"]
+
+
+@pytest.mark.parametrize("top", ["", "networks: {edge: {external: true}}", "networks: {edge: {name: edge}}"])
+def test_a_network_mode_that_names_a_network_joins_it(top):
+    found = Converted(web("network_mode: edge", top=top))
+    assert not found.losses
+    assert "shared-network.h9s.io/edge" in found.template()["metadata"]["labels"]
+
+
+def test_a_network_mode_does_not_join_the_private_network_with_that_key():
+    assert losers(web("network_mode: edge", top="networks: {edge: }")) == ["web"]
+
+
+@pytest.mark.parametrize(
+    ("keys", "propagation", "is_lost"),
+    [
+        ("tty: true", "HostToContainer", False),
+        ("privileged: true", "Bidirectional", False),
+        ("cap_add: [SYS_ADMIN]", "HostToContainer", True),
+    ],
+)
+def test_a_shared_mount_is_lost_only_if_the_container_can_mount_and_cannot_pass_that_on(
+    keys, propagation, is_lost
+):
+    found = Converted(web("volumes: ['/mnt:/mnt:rshared']", keys))
+    assert found.container["volumeMounts"][0]["mountPropagation"] == propagation
+    assert ["privileged: true" in each for each in found.losses] == [True] * is_lost
+
+
+@pytest.mark.parametrize(
+    ("line", "advice"),
+    [
+        ("labels: {ofelia.job-exec.cron.command: php cron.php}", "CronJob"),
+        ("labels: {docker-volume-backup.archive-pre: pg_dumpall}", "howbectl backup"),
+        ("logging: {driver: loki}", "collector"),
+        ("security_opt: [seccomp=./chrome.json]", "seccomp=unconfined"),
+        ("security_opt: [systempaths=unconfined]", "privileged"),
+    ],
+)
+def test_work_that_docker_or_another_program_did_for_a_service_is_lost(line, advice):
+    (loss,) = Converted(web(line)).losses
+    assert advice in loss
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "labels: {com.centurylinklabs.watchtower.enable: 'true'}",
+        "logging: {driver: json-file}",
+        "security_opt: ['no-new-privileges:false', seccomp=builtin, label=disable]",
+    ],
+)
+def test_what_a_service_does_not_depend_on_is_no_loss(line):
+    assert not Converted(web(line)).losses
