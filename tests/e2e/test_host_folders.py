@@ -267,3 +267,27 @@ def check_a_later_stack_can_mount_the_parent(site, folder):
     said = site.ok("stack deploy -c - editor", stdin=compose(editor=f"{folder}:/mnt"))
     assert "changes to them do not reach that stack" in said
     assert "Up" in site.ok("why stack/editor")
+
+
+def test_a_service_with_the_hosts_network_follows_the_folder_of_one_that_it_meets(site, folder):
+    site.namespace = "pair"
+    model = json.loads(compose(hub="/etc/hostname:/etc/hostname:ro", broker=f"{folder}:/mnt"))
+    for service in model["services"].values():
+        service["network_mode"] = "host"
+    site.ok("stack deploy -c - pair", stdin=json.dumps(model))
+    (home,) = nodes(site)
+    (other,) = {"n1", "n2"} - {home}
+    site.ok(f"volume move {folder} --node {other}")
+    block_until(lambda: nodes(site) == {other} and len(running_pods(site)) == 2)
+    assert site.ok("exec deployment/broker -- cat /mnt/part/note") == "monday"
+
+
+def test_a_deploy_and_why_name_a_device_that_no_node_has(site):
+    site.namespace = "stick"
+    text = json.dumps({"services": {"hub": {"image": "busybox", "devices": ["/dev/serial/by-id/none"]}}})
+    assert "plug in /dev/serial/by-id/none" in site.ok("stack deploy -d -c - stick", stdin=text)
+    block_until(
+        lambda: (
+            "lack the device /dev/serial/by-id/none" in " ".join(site.run("why stack/stick").output.split())
+        )
+    )

@@ -19,12 +19,13 @@ from h9s.api import defaults, validation
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests import codec
 from h9s.api.stacks.stack_names import object_name
-from h9s.compose.conversion import volumes, workloads
+from h9s.compose.conversion import localhost, volumes, workloads
 from h9s.compose.conversion.borrowed_volumes import BorrowedVolumes
 from h9s.compose.conversion.builds import build_of
 from h9s.compose.conversion.container import convert_container
 from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.descriptions import add_description, outlast_proxies
+from h9s.compose.conversion.devices import require_own_devices
 from h9s.compose.conversion.docker_view_mounts import add_grant, note_socket_folder, note_unread_labels
 from h9s.compose.conversion.exchange_folders import note_exchange_folders
 from h9s.compose.conversion.host_folder_claims import Deployed, Folder, Folders
@@ -155,7 +156,11 @@ def convert(
                 outlast_proxies(service)
     update_policy = read_update_policy(project, context, services, folders)
     services = join_pods(services, tasks)
-    volumes.keep_together(list(services.values()))
+    for service in services.values():
+        require_own_devices(service)
+    # The localhost group includes all that shares volumes with it, and is on one machine already.
+    grouped = {each.name for each in localhost.keep_together(list(services.values()))}
+    volumes.keep_together([each for name, each in services.items() if name not in grouped])
     volumes.keep_writers_apart(list(services.values()))
     for name, service in services.items():
         workloads.add_workload(service, awaited.get(name, set()))

@@ -169,6 +169,16 @@ async def test_what_a_service_does_not_get_is_said():
     assert await cluster.deploy(app=WRITER) == {}
 
 
+async def test_the_folders_of_services_that_meet_at_localhost_are_on_one_machine():
+    hub, broker = WRITER | {"network_mode": "host"}, {"volumes": ["/b:/b"], "ports": ["127.0.0.1:1883:1883"]}
+    cluster = Cluster(n2={"/srv/a": FILLED})
+    assert await cluster.deploy(hub=hub, broker=broker) == {"/srv/a": "n2", "/b": "n2"}
+    cluster = Cluster(n1={"/b": FILLED}, n2={"/srv/a": FILLED})
+    with pytest.raises(RefusedError, match="must be on one machine"):
+        await cluster.deploy(hub=hub, broker=broker)
+    assert await cluster.deploy(hub=on("n2", hub), broker=on("n1", broker)) == {"/srv/a": "n2", "/b": "n1"}
+
+
 async def test_named_volumes_meet_the_folder():
     services = {"app": {"volumes": ["/srv/a:/a", "named:/n"]}, "other": {"volumes": ["named:/n"]}}
     cluster = Cluster(n2=FILLED)

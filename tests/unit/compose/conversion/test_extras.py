@@ -23,7 +23,8 @@ def test_docker_is_asked_for_what_compose_asks_for():
     )
     pod = pod_of(converted)
     asked = host_config(pod, pod.spec.containers[0])
-    assert converted.warnings == []
+    (note,) = converted.warnings
+    assert "vendor.com/card=all: h9s does not know which machines have it" in note
     assert [[*each.values()] for each in asked["Ulimits"]] == [
         ["memlock", -1, -1],
         ["nofile", 1024, 2048],
