@@ -7,6 +7,7 @@ a response, or into a status.
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 
 
 class Reporter:
@@ -45,11 +46,11 @@ class CollectingReporter(Reporter):
 
 
 class ReporterWithoutRepeats(Reporter):
-    """Passes everything on to another reporter, but each warning only once."""
+    """Passes everything on to another reporter, but each warning only once, and none of `already_said`."""
 
-    def __init__(self, inner: Reporter) -> None:
+    def __init__(self, inner: Reporter, already_said: Iterable[str] = ()) -> None:
         self._inner = inner
-        self._warned: set[str] = set()
+        self._warned = set(already_said)
         self.is_watched = inner.is_watched
         self.progress_seconds = inner.progress_seconds
 

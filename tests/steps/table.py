@@ -305,8 +305,9 @@ AREAS = (
                 " e2e/test_compose_leftovers.py",
                 processes=2,
             ),
+            Tests("e2e/stack_import"),
         ),
-        (*_DOCKER, "compose"),
+        (*_DOCKER, "compose", "registry"),
     ),
     Step(
         "ingress",

@@ -41,6 +41,8 @@ REPLACED = "h9s.io/replaced-by-share"
 CONTENT, PENDING = "h9s.io/content", "pending"
 #: In place of `PUSHED` while a later push writes among the old files. It stays if howbectl is killed.
 PARTIAL = "partial"
+#: On a claim: the folder that `stack import` copies into it. It is removed when the copy is complete.
+IMPORTING = "h9s.io/importing"
 #: On a claim: `true` if it stands for a single file, which it has under the name `file`.
 IS_FILE, FILE = "h9s.io/is-file", "file"
 

@@ -64,13 +64,14 @@ async def load_and_wait(
                 err=True,
             )
         else:
-            await _wait_and_report(client, images, timeout, quiet=quiet, outlook=outlook)
+            await wait_and_report(client, images, timeout, quiet=quiet, outlook=outlook)
             return images
 
 
-async def _wait_and_report(
-    client: Client, images: Sequence[LoadedImage], timeout: float, *, quiet: bool, outlook: str
+async def wait_and_report(
+    client: Client, images: Sequence[LoadedImage], timeout: float = WAIT_SECONDS, *, quiet: bool, outlook: str
 ) -> None:
+    """Do the second half of `load_and_wait`, for images whose archive the cluster has."""
     from h9s.client.images import wait_for_nodes
 
     deadline = client.clock.monotonic() + timeout

@@ -11,12 +11,10 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from h9s._pb.cluster_pb2 import ResourceAccess
-from h9s._pb.core_pb2 import Node
-from h9s.api.images.loaded_images import holders, ready_nodes
 from h9s.cli.resources.images import load_and_wait
 from h9s.cli.stacks.building import BuiltImage, build_image, saved_image
 from h9s.errors import CommandError
-from h9s.stacks.images import built_images
+from h9s.stacks.images import present_images
 from h9s.stacks.members import Stack
 
 if TYPE_CHECKING:
@@ -49,7 +47,10 @@ class DockerBuilder:
 
     async def load(self) -> None:
         """Hand the built images that no ready node has to all nodes."""
-        for image in await self._missing() if self._built else ():
+        present = await present_images(self._client, self._stack) if self._built else {}
+        for image in self._built:
+            if image.name in present:
+                continue
             await load_and_wait(
                 self._client,
                 partial(saved_image, image),
@@ -58,10 +59,3 @@ class DockerBuilder:
                 quiet=self._quiet,
                 outlook="The stack is unchanged",
             )
-
-    async def _missing(self) -> list[BuiltImage]:
-        """The cluster may list an image although no ready node has it, as after a restore."""
-        listed = await built_images(self._client, self._stack)
-        ready = {node.metadata.name for node in ready_nodes((await self._client.list(Node)).items)}
-        present = {name for name, image in listed.items() if ready.intersection(holders(image))}
-        return [image for image in self._built if image.name not in present]

@@ -101,7 +101,7 @@ async def _deploy_once(client: Client, request: DeployRequest, caller: Caller) -
         built = await caller.builder.build(request.builds)
         # Builds take long, and somebody may have taken a port meanwhile.
         attempt = await _begin(client, request, caller)
-        images = service_images.with_shared_builds(request, built)
+        images = images | service_images.with_shared_builds(request, built)
         attempt, checked = await _check(attempt, images)
     return await attempt.carry_out(checked)
 
@@ -191,6 +191,8 @@ class _Attempt:
         runs."""
         request, builder, reporter = self.request, self.caller.builder, self.caller.reporter
         images = service_images.images_without_building(request, self.existing)
+        if not request.is_import:
+            service_images.warn_of_kept_imports(request, self.existing, reporter)
         if request.basis is not None:
             await service_images.require_built_images(self.client, request.basis, self.existing)
         elif builder is None:
@@ -221,6 +223,8 @@ class _Attempt:
             wanted = replace(wanted, objects=objects)
         warn_of_conversion(wanted.converted.conversion, reporter)
         self.volumes.require_files(wanted.converted.conversion)
+        if not self.request.is_import:
+            self.volumes.require_no_partial_import(wanted.converted.conversion)
 
         async def try_out(plan: DeployPlan) -> tuple[DeployPlan, PendingRevision | NoRevision]:
             await self._require_unchanged(plan.steps)
@@ -339,7 +343,7 @@ class _Attempt:
             steps.append(Step(Action.CREATE, step.message) if is_new else step)
         changed = (
             self.volumes.changed_folders(conversion, self.earlier_claims)
-            if self.request.basis is None
+            if self.request.basis is None and not self.request.is_import
             else ()
         )
         return DeployResult(

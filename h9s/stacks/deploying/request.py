@@ -57,6 +57,10 @@ class DeployRequest:
     options: StackOptions = field(default_factory=StackOptions)
     #: The images to build. If the caller has no builder, these services keep the image that they have.
     builds: Sequence[Build] = ()
+    #: By service: the images that run in place of those in the files.
+    images: Mapping[str, str] = field(default_factory=dict)
+    #: The caller is `stack import`, which fills the claims by itself.
+    is_import: bool = False
     #: Check everything, and change nothing.
     dry_run: bool = False
     #: Remove the services that the files do not have.

@@ -24,6 +24,7 @@ from h9s.compose.conversion.context import label_value
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks.deploying.existing import Existing
 from h9s.stacks.deploying.request import DeployRequest
+from h9s.stacks.images import imported_mark
 from h9s.stacks.members import Workload, images_of, service_of
 from h9s.stacks.new_images import mark_of
 from h9s.syntax.image_names import short_name
@@ -41,8 +42,8 @@ def running_images(existing: Existing) -> dict[str, str]:
 
 
 def images_without_building(request: DeployRequest, existing: Existing) -> dict[str, str]:
-    """Return the built images by service if nothing is built now: those of the revision that is deployed
-    again, or else those that run."""
+    """Return the built and the imported images by service if nothing is built now: those of the revision
+    that is deployed again, or else those that run."""
     if request.basis is not None:
         # Only built images are taken from the history. The others follow from the revision's files.
         images = {name: request.basis.services.get(label_value(name)) for name in request.project.services}
@@ -55,7 +56,35 @@ def images_without_building(request: DeployRequest, existing: Existing) -> dict[
         image = running.get(label_value(build.service), "")
         if image.startswith(BUILT_PREFIX):
             built[build.service] = image
-    return with_shared_builds(request, built)
+    return kept_imports(request, existing) | with_shared_builds(request, built) | dict(request.images)
+
+
+def kept_imports(request: DeployRequest, existing: Existing) -> dict[str, str]:
+    """Return the images that an import has loaded, of the services whose files still name the same image.
+
+    That name may mean nothing on other machines. So it counts again only if the user asks for a pull.
+    """
+    if request.pull or request.basis is not None:
+        return {}
+    running = running_images(existing)
+    kept = {}
+    for name, service in request.project.services.items():
+        image = running.get(label_value(name), "")
+        is_imported = image.startswith(BUILT_PREFIX) and image.endswith(
+            imported_mark(service.get("image", ""))
+        )
+        if is_imported and "build" not in service:
+            kept[name] = image
+    return kept
+
+
+def warn_of_kept_imports(request: DeployRequest, existing: Existing, reporter: Reporter) -> None:
+    """Say which services do not get the image that their files name."""
+    for name in kept_imports(request, existing):
+        reporter.warn(
+            f"service {name} keeps the image that was imported as {request.project.services[name]['image']}."
+            " For another one, change `image`, or deploy with --pull"
+        )
 
 
 def with_shared_builds(request: DeployRequest, built: Mapping[str, str]) -> dict[str, str]:

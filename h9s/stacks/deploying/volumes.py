@@ -30,7 +30,7 @@ from h9s.errors import (
     NotFoundError,
     RefusedError,
 )
-from h9s.stacks.members import Stack, Workload, namespace_of, service_of
+from h9s.stacks.members import Stack, Workload, namespace_of, service_of, stack_of
 from h9s.transfers.transfer import Transfer
 
 if TYPE_CHECKING:
@@ -61,6 +61,19 @@ class StackVolumes:
                     f"the volume {folder.claim} with the files of {files.shown(folder.path)} is gone, and a"
                     " revision does not store such files. Nothing was changed: run `howbectl stack deploy`"
                     " in a folder that has them"
+                )
+
+    def require_no_partial_import(self, conversion: Conversion) -> None:
+        """Raise RefusedError if the stack would start on a claim that an import has only begun to fill."""
+        workloads = [each for each in conversion.objects if isinstance(each, Workload)]
+        mounted = {name for workload in workloads for name in _claims_of(workload)}
+        for name, claim in sorted(self.claims.items()):
+            source = claim.metadata.annotations.get(stack_volumes.IMPORTING)
+            if source and (name in mounted or stack_of(claim) == self.stack.name):
+                raise RefusedError(
+                    f"an import has copied only a part of {source} into the claim {name}. Run `howbectl stack"
+                    f" import` again, or delete the claim with `howbectl delete -n {self.stack.namespace}"
+                    f" pvc/{name}`"
                 )
 
     def _needs_push(self, folder: Folder) -> bool:
@@ -99,7 +112,7 @@ class StackVolumes:
         if folders:
             # The namespace may exist already, even if the user may not create it.
             with suppress(AlreadyExistsError, ForbiddenError):
-                await self.client.create(self._applied(namespace_of(self.stack)))
+                await self.client.create(as_applied(namespace_of(self.stack), self.client.clock.wall()))
         manifests = {c.metadata.name: c for c in conversion.objects if isinstance(c, PersistentVolumeClaim)}
         pending = {folder.claim for folder in folders}
         for folder in folders:
@@ -127,7 +140,7 @@ class StackVolumes:
                     await transfer.push(path, folder.holes)
 
     async def _create_claim(self, manifest: PersistentVolumeClaim, *, is_pending: bool) -> None:
-        claim = self._applied(manifest)
+        claim = as_applied(manifest, self.client.clock.wall())
         if is_pending:
             claim.metadata.annotations[CONTENT] = PENDING
         await self.client.create(claim)
@@ -155,12 +168,6 @@ class StackVolumes:
         later the fingerprints of the transferred files. It is "" if there is none."""
         claim = self.claims.get(folder.claim)
         return claim.metadata.annotations.get(CONTENT, "") if claim else ""
-
-    def _applied(self, manifest: ApiObject) -> ApiObject:
-        """Return the object as `apply` would create it from this manifest."""
-        return apply_document(
-            None, to_dict(manifest), kind_of(manifest), ApplyOptions(self.client.clock.wall())
-        )
 
     def _transfer(self, claim: str, placement: PodSpec) -> Transfer:
         return Transfer(self.client, self.stack.namespace, claim, self.timeout, self.reporter, placement)
@@ -190,6 +197,11 @@ class StackVolumes:
         for name in sorted(group):
             spec.volumes.add().persistent_volume_claim.claim_name = name
         return spec
+
+
+def as_applied(manifest: ApiObject, now: float) -> ApiObject:
+    """Return the object as `apply` would create it from this manifest."""
+    return apply_document(None, to_dict(manifest), kind_of(manifest), ApplyOptions(now))
 
 
 def _group_around(

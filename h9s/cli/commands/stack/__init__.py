@@ -12,7 +12,7 @@ from h9s._pb.core_pb2 import Pod
 from h9s._pb.services_pb2 import Service
 from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.api.stacks.stopped_services import is_stopped
-from h9s.cli.commands.stack import checkpoints, controls, deploy, revisions, stored
+from h9s.cli.commands.stack import checkpoints, controls, deploy, importing, revisions, stored
 from h9s.cli.commands.stack.arguments import existing_stack, in_listed_namespaces, stack_argument
 from h9s.cli.commands.stack.exec import exec_command
 from h9s.cli.commands.stack.logs import logs_command
@@ -64,6 +64,7 @@ def stack_command() -> None:
 for _command in (
     deploy.deploy_command,
     deploy.check_command,
+    importing.import_command,
     revisions.history_command,
     checkpoints.checkpoints_command,
     revisions.config_command,

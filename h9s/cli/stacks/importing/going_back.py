@@ -1,0 +1,185 @@
+"""Gives imported projects back to Docker.
+
+1. The stacks are removed. Their volumes are kept.
+2. When the last of their pods has ended, the old containers get their restart policies back, and those that
+   were running are started.
+
+Nothing is copied back, because Docker's volumes are never changed. Each step can be repeated.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import click
+
+from h9s._pb.apps_pb2 import ReplicaSet
+from h9s._pb.core_pb2 import Pod
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api.kinds import Kind
+from h9s.api.stacks.stack_volumes import IMPORTING
+from h9s.api.volumes import host_folders, storage
+from h9s.api.workloads.pods import is_on_lost_node, is_terminal
+from h9s.cli.errors import print_warning
+from h9s.cli.reporter import TerminalReporter
+from h9s.cli.resources.waiting import waiting_for
+from h9s.cli.stacks.importing.engine import Engine
+from h9s.cli.stacks.importing.records import Phase, Record, Records
+from h9s.diagnosis.verdict import listed
+from h9s.errors import CommandError, H9sError
+from h9s.stacks.deploying.existing import read_claims
+from h9s.stacks.members import WORKLOAD_KINDS, is_data, read_members
+from h9s.stacks.removal import remove_stack_in_batches
+from h9s.stacks.syncs import sync_warnings
+from h9s.syntax.control_characters import printable
+from h9s.syntax.suggestions import suggestion
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+_POLL_SECONDS = 0.2
+
+
+def projects_to_undo(
+    records: Mapping[str, Record], named: Sequence[str], leave: Collection[str]
+) -> list[str]:
+    """Return the projects that go back, in the order in which to start them. Raises CommandError."""
+    for name in (*named, *leave):
+        if name not in records:
+            raise CommandError(f"no project {name} was imported from this machine{suggestion(name, records)}")
+    chosen = set(named or records).difference(leave)
+    if not chosen:
+        raise CommandError("no project was imported from this machine")
+    ordered: list[str] = []
+    for name in sorted(chosen):
+        group = [each for each in records[name].group if each in records]
+        if unasked := [each for each in group if each not in chosen and each not in leave]:
+            raise CommandError(
+                f"{name} has moved together with {listed(unasked)}, and they would no longer reach each"
+                f" other. Add {' '.join(unasked)} to the command, or --leave {','.join(unasked)}"
+            )
+        ordered += [each for each in group if each in chosen and each not in ordered]
+    return ordered
+
+
+@dataclass(frozen=True)
+class WayBack:
+    """The way back to Docker. Its methods raise H9sError."""
+
+    client: Client
+    engine: Engine
+    records: Records
+    custom_kinds: Sequence[Kind]
+    #: How long the pods may take to end, in seconds. 0 means no limit.
+    timeout: float
+
+    async def describe(self, project: str) -> list[str]:
+        """Return what going back does to a project and its data. Raises CommandError if it cannot go back."""
+        record = self.records.by_project[project]
+        lines = []
+        if record.phase is not Phase.STOPPING:
+            members = await read_members(self.client, record.deployed, WORKLOAD_KINDS)
+            if synced := await sync_warnings(
+                self.client, record.deployed, members, "deploys the stack again"
+            ):
+                raise CommandError(f"{project} would run twice: {synced[0]}. Remove it from the sync first")
+            lines.append(f"the stack {record.stack} is removed, and its volumes are kept")
+        gone = [each.name for each in record.containers if await self.engine.container(each.id) is None]
+        if gone:
+            lines.append(
+                f"Docker no longer has {listed(gone)}, so run `docker compose up -d` afterwards. If its"
+                " volumes are gone too, the project starts empty"
+            )
+        else:
+            lines.append("its containers run again, with the images and settings that they had")
+        if record.phase is not Phase.STOPPING:
+            lines += await self._fate_of_data(record)
+        return lines
+
+    async def _fate_of_data(self, record: Record) -> list[str]:
+        return list(_fate_of_claims(await read_claims(self.client, record.deployed)))
+
+    async def go(self, projects: Sequence[str]) -> None:
+        """Give these projects back to Docker. If that fails, the error says how to try again."""
+        try:
+            await self._go(projects)
+        except H9sError as error:
+            left = [name for name in projects if name in self.records.by_project]
+            raise CommandError(
+                f"{error.message}\nDocker does not run {listed(left)} yet. To try again, run `howbectl stack"
+                f" import --undo {' '.join(left)}`."
+            ) from error
+
+    async def _go(self, projects: Sequence[str]) -> None:
+        records = [self.records.by_project[name] for name in projects]
+        # Before the deploy there are no pods, so the containers can start even if the cluster is down.
+        deployed = [each for each in records if each.phase is not Phase.STOPPING]
+        self.records.advance([each.project for each in deployed], Phase.GOING_BACK)
+        for record in deployed:
+            if await read_members(self.client, record.deployed):
+                _say(f"{record.stack}: removing the stack")
+                await remove_stack_in_batches(
+                    self.client,
+                    record.deployed,
+                    TerminalReporter(),
+                    volumes=False,
+                    custom_kinds=self.custom_kinds,
+                )
+        for record in deployed:
+            await self._wait_for_last_pod(record)
+        fates = {each.project: await self._fate_of_data(each) for each in deployed}
+        for record in records:
+            await self._start_containers(record)
+            self.records.forget(record.project)
+            for line in fates.get(record.project, ()):
+                _say(f"{record.project}: {line}")
+
+    async def _wait_for_last_pod(self, record: Record) -> None:
+        stack = record.deployed
+        async with waiting_for(lambda: f"the end of the pods of stack {stack.name}", self.timeout):
+            while True:
+                # A ReplicaSet could still create a pod, so the pods are listed after the last one is gone.
+                sets = (
+                    await self.client.list(ReplicaSet, stack.namespace, label_selector=stack.selector)
+                ).items
+                found = (await self.client.list(Pod, stack.namespace, label_selector=stack.selector)).items
+                pods = [pod for pod in found if not is_terminal(pod)]
+                if lost := next(filter(is_on_lost_node, pods), None):
+                    raise CommandError(
+                        f"pod {lost.metadata.name} may still be running on the lost node"
+                        f" {lost.spec.node_name}: bring that node back, or delete it"
+                    )
+                if not sets and not pods:
+                    return
+                await asyncio.sleep(_POLL_SECONDS)
+
+    async def _start_containers(self, record: Record) -> None:
+        _say(f"{record.project}: starting its containers")
+        for old in record.containers:
+            container = await self.engine.container(old.id)
+            if container is None:
+                print_warning(printable(f"the container {old.name} is gone: run `docker compose up -d`"))
+                continue
+            await self.engine.set_restart_policy(container, old.restart_policy)
+            if old.was_running and not container.is_running:
+                await self.engine.start(container)
+
+
+def _fate_of_claims(claims: Mapping[str, PersistentVolumeClaim]) -> Iterator[str]:
+    """Yield what becomes of the data that the stack has written."""
+    for name, claim in sorted(claims.items()):
+        is_share = storage.declared_class(claim) == ""
+        if host_folders.is_tie(claim):
+            yield f"{host_folders.folder_of(claim)} has all that the stack has written there"
+        elif is_data(claim) and not is_share and IMPORTING not in claim.metadata.annotations:
+            yield (
+                f"Docker has the data from before the import. What the stack has written since is only in the"
+                f" claim {name}: `howbectl volume pull -n {claim.metadata.namespace} {name} FOLDER` gets it"
+            )
+
+
+def _say(text: str) -> None:
+    click.echo(printable(text), err=True)

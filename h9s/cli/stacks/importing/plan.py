@@ -1,0 +1,365 @@
+"""Makes the plan of an import: which projects move, in which groups, and which are refused.
+
+The projects are judged together, as `stack check` judges an installation. That gives each its options, the
+order of the deploys, and its verdict on survival.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
+from h9s._pb.batch_pb2 import CronJob
+from h9s._pb.core_pb2 import Node, Pod
+from h9s._pb.volumes_pb2 import StorageClass
+from h9s.api import conditions
+from h9s.api.volumes import replication, storage
+from h9s.cli.stacks.importing import groups
+from h9s.cli.stacks.importing.containers import Container
+from h9s.cli.stacks.importing.copying import discard_unused_claims
+from h9s.cli.stacks.importing.engine import Engine
+from h9s.cli.stacks.importing.host_folders import Replication
+from h9s.cli.stacks.importing.project_plan import Planner, ProjectPlan, compare_with_docker
+from h9s.cli.stacks.importing.projects import DockerProject, find_projects, read_files
+from h9s.cli.stacks.importing.records import Phase, Record
+from h9s.client.cluster.backup_targets import why_no_backups
+from h9s.client.retry import is_retriable
+from h9s.diagnosis.verdict import listed
+from h9s.errors import CommandError, H9sError
+from h9s.stacks.installation.check import Checked, check_installation
+from h9s.stacks.installation.findings import Circumstances
+from h9s.stacks.installation.search import Found
+from h9s.stacks.members import Stack, list_labelled, plain_name
+from h9s.syntax.suggestions import suggestion
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+_STAYS = "it stays under Compose"
+
+
+@dataclass(frozen=True)
+class Wishes:
+    """The arguments and options of the command."""
+
+    projects: Sequence[str] = ()
+    leave: Sequence[str] = ()
+    name: str = ""
+    replicate_folders: bool = False
+    hide_from: Sequence[str] = ()
+    without_backups: bool = False
+    copy_files: Sequence[str] = ()
+    replace_volumes: bool = False
+    dry_run: bool = False
+    timeout: float = 0.0
+
+
+@dataclass
+class Group:
+    """Projects that move together, in the order of their deploys."""
+
+    plans: list[ProjectPlan]
+    #: Why they move together.
+    reasons: list[str] = field(default_factory=list)
+    #: Why they cannot move, apart from the refusals of single projects.
+    refusals: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+
+    @property
+    def names(self) -> list[str]:
+        return [each.name for each in self.plans]
+
+    @property
+    def can_move(self) -> bool:
+        return not self.refusals and not any(each.refusals for each in self.plans)
+
+
+@dataclass(frozen=True)
+class Plan:
+    """All that an import is going to do."""
+
+    groups: Sequence[Group]
+    #: The node that this machine is.
+    node: str
+    #: The projects that were asked for, or all if none was, that have moved earlier.
+    moved: Sequence[str]
+    warnings: Sequence[str]
+
+
+async def make_plan(client: Client, engine: Engine, records: Mapping[str, Record], wishes: Wishes) -> Plan:
+    """Return the plan. Raises H9sError if this machine cannot import anything, or an option is wrong."""
+    nodes = (await client.list(Node)).items
+    own_nodes = _own_nodes(nodes)
+    classes = (await client.list(StorageClass)).items
+    containers = await engine.containers()
+    planner = Planner(
+        client,
+        engine,
+        own_nodes,
+        containers,
+        await _replication(client, classes, wishes),
+        wishes.replace_volumes,
+        wishes.timeout,
+    )
+    default_class = storage.default_class(classes)
+    machine = _Machine(containers, records, wishes)
+    circumstances = Circumstances(
+        has_replicated_storage=default_class is not None
+        and default_class.provisioner == replication.PROVISIONER,
+        with_loaded_images=[each.name for each in machine.found.values()],
+        copied_files=machine.files_to_copy(),
+    )
+
+    for plan in machine.plans.values():
+        with _refusing(plan):
+            await compare_with_docker(plan, engine)
+    checked = machine.check(circumstances)
+    found_groups = machine.in_groups(checked)
+
+    has_proxy = False
+    for plan in (plan for group in found_groups for plan in group.plans):
+        with _refusing(plan):
+            stack = Stack(plan.found.name, plain_name(plan.found.name))
+            if not wishes.dry_run:
+                await discard_unused_claims(client, stack, wishes.timeout)
+            await planner.try_out(plan, stack, checked[plan.name].options, has_proxy=has_proxy)
+            has_proxy = has_proxy or plan.conversion.record.proxy.runs
+
+    machine.add_verdicts(found_groups, circumstances)
+    warnings = []
+    if len(nodes) == 1:
+        warnings.append("the cluster has only this machine, so no stack survives it until you add others")
+    return Plan(found_groups, own_nodes[0], machine.moved, warnings)
+
+
+@contextmanager
+def _refusing(plan: ProjectPlan) -> Iterator[None]:
+    """Turn an error of the block into a refusal of the project. If the cluster is down, no plan is made."""
+    try:
+        yield
+    except H9sError as error:
+        if is_retriable(error):
+            raise
+        plan.refusals += error.message.splitlines()
+
+
+class _Machine:
+    """The Compose projects of this machine, and the plans of those that the user has chosen."""
+
+    def __init__(
+        self, containers: Sequence[Container], records: Mapping[str, Record], wishes: Wishes
+    ) -> None:
+        self._containers, self._records, self._wishes = containers, records, wishes
+        now = find_projects(containers)
+        for name in (*wishes.projects, *wishes.leave):
+            if name not in now:
+                known = f"; it has {', '.join(now)}" if now else ""
+                raise CommandError(
+                    f"this machine has no Compose project {name}{suggestion(name, now) or known}"
+                )
+        #: The projects that run, that were named, or that an import has stopped, as they were before that.
+        self._projects = {
+            name: self._as_before(project)
+            for name, project in now.items()
+            if project.is_running or name in records or name in wishes.projects
+        }
+        self.found = {
+            name: read_files(project, self._stack_name(name), os.environ)
+            for name, project in self._projects.items()
+        }
+        self.moved: list[str] = []
+        self.plans: dict[str, ProjectPlan] = {}
+        for name in self._chosen():
+            record = records.get(name)
+            if record is not None and record.phase is Phase.MOVED and not now[name].is_running:
+                self.moved.append(name)
+                continue
+            plan = ProjectPlan(self._projects[name], self.found[name], record)
+            plan.refusals += _record_problem(record, now[name]) or plan.found.problem.splitlines()
+            self.plans[name] = plan
+
+    def _as_before(self, project: DockerProject) -> DockerProject:
+        record = self._records.get(project.name)
+        if record is None:
+            return project
+        return replace(project, containers=[record.as_before(each) for each in project.containers])
+
+    def _stack_name(self, project: str) -> str:
+        if project in self._records:
+            return self._records[project].stack
+        if self._wishes.name and project in self._wishes.projects:
+            return self._wishes.name
+        return project
+
+    def _chosen(self) -> list[str]:
+        """Return the projects that the user means. An interrupted group goes on as a whole."""
+        asked = set(self._wishes.projects or self._projects).difference(self._wishes.leave)
+        for name in asked & self._records.keys():
+            if self._records[name].phase is not Phase.MOVED:
+                asked.update(self._records[name].group)
+        return [name for name in self._projects if name in asked]
+
+    def files_to_copy(self) -> dict[str, list[str]]:
+        """Return the paths of `--copy-files` that each stack mounts. Raises CommandError for one that none
+        does."""
+        by_stack = {}
+        for plan in self.plans.values():
+            sources = {mount.source for each in plan.running.containers for mount in each.mounts}
+            by_stack[plan.found.name] = [path for path in self._wishes.copy_files if path in sources]
+        for path in self._wishes.copy_files:
+            if self.plans and not any(path in paths for paths in by_stack.values()):
+                raise CommandError(f"--copy-files names {path}, which none of these projects mounts")
+        return by_stack
+
+    def check(self, circumstances: Circumstances, staying: Collection[str] = ()) -> dict[str, Checked]:
+        """Judge all projects together, and return the results by project, in the order of the deploys. Those
+        that do not move count as refused."""
+        installation: list[Found] = []
+        for name, found in self.found.items():
+            if name in staying or self._stays_with_docker(name):
+                installation.append(replace(found, problem=_STAYS))
+            else:
+                installation.append(found)
+        # The check may give a stack another name, but keeps its project.
+        names = {id(found.project): name for name, found in self.found.items() if found.project is not None}
+        checked = {}
+        for result in check_installation(installation, circumstances):
+            if result.found.project is not None:
+                checked[names[id(result.found.project)]] = result
+        return checked
+
+    def _stays_with_docker(self, name: str) -> bool:
+        if name in self.plans:
+            return bool(self.plans[name].refusals)
+        return name not in self._records
+
+    def in_groups(self, checked: Mapping[str, Checked]) -> list[Group]:
+        """Return the chosen projects in their groups, and add the check's refusals to their plans."""
+        for name, plan in self.plans.items():
+            if not plan.refusals:
+                plan.refusals += checked[name].refusals
+        project_of = {result.found.name: name for name, result in checked.items()}
+        calls = {name: [project_of[each.callee] for each in result.calls] for name, result in checked.items()}
+        # Readers of labels come first, because the other stacks are converted for them.
+        readers = [name for name, result in checked.items() if result.options.docker_socket]
+        order = groups.in_order([*dict.fromkeys([*checked, *self.plans])], readers, calls)
+        order = [name for name in order if name in self.plans]
+
+        interrupted = {tuple(self._records[name].group) for name in order if name in self._records}
+        found = [
+            Group([self.plans[name] for name in names if name in order]) for names in sorted(interrupted)
+        ]
+        networks = {name: each.networks for name, each in self._projects.items() if name not in self._records}
+        links = groups.find_links(networks, calls)
+        for names in groups.find_groups([name for name in order if name not in self._records], links):
+            own_links = [link for link in links if not link.projects.isdisjoint(names)]
+            found.append(self._group(names, own_links))
+        return found
+
+    def _group(self, names: Sequence[str], links: Sequence[groups.Link]) -> Group:
+        group = Group([self.plans[name] for name in names])
+        for link in links:
+            if len(link.projects.intersection(names)) > 1:
+                group.reasons.append(link.reason)
+            outside = link.projects.difference(names)
+            if unasked := sorted(outside.difference(self._wishes.leave)):
+                group.refusals.append(
+                    f"{link.reason}, so they must move together. Add {' '.join(unasked)} to the command, or"
+                    f" --leave {','.join(unasked)} if they need not reach each other"
+                )
+            elif outside:
+                group.warnings.append(
+                    f"{link.reason}, but what stays under Compose ({listed(sorted(outside))}) and what moves"
+                    " no longer find each other by name"
+                )
+        networks = {network for plan in group.plans for network in plan.running.networks}
+        for container in self._containers:
+            shared = container.named_networks & networks
+            if container.is_running and not container.project and shared:
+                group.warnings.append(
+                    f"the container {container.name} on the network {min(shared)} is not from Compose, so it"
+                    " stays behind, and no longer finds these services by name"
+                )
+        return group
+
+    def add_verdicts(self, found_groups: Sequence[Group], circumstances: Circumstances) -> None:
+        """Judge the projects again, now that it is known which of them move, and with which folders."""
+        staying = [name for group in found_groups if not group.can_move for name in group.names]
+        copies = [each for plan in self.plans.values() for each in plan.data.copies]
+        adopted = [str(each.source) for each in copies if each.is_host_folder]
+        checked = self.check(replace(circumstances, shared_paths=adopted), staying)
+        for name, plan in self.plans.items():
+            result = checked.get(name)
+            if result is not None and result.conversion is not None and name not in staying:
+                # The check's own conversion did not know the images, so only its losses between stacks count.
+                plan.losses += (each for each in result.losses if each not in result.conversion.losses)
+                plan.survival, plan.command = result.survival, result.command
+
+
+def _record_problem(record: Record | None, project: DockerProject) -> list[str]:
+    """Return why an earlier import keeps the project from being imported now."""
+    if record is None or record.phase is Phase.STOPPING:
+        return []
+    undo = f"`howbectl stack import --undo {record.project}`"
+    if record.phase is Phase.GOING_BACK:
+        return [f"its way back to Docker was interrupted: run {undo}"]
+    if project.is_running:
+        return [
+            f"it was imported as the stack {record.stack}, but containers of it run again. Stop them to keep"
+            f" the stack, or run {undo} to keep them"
+        ]
+    return []
+
+
+def _own_nodes(nodes: Sequence[Node]) -> list[str]:
+    """Return the names of the nodes that this machine is, and that can take pods. Raises CommandError."""
+    own = [node for node in nodes if _is_this_machine(node)]
+    if not own:
+        raise CommandError(
+            "this machine is not a node of the cluster: run the import on the Docker host, after it has"
+            " joined with `h9s server` or `h9s agent`"
+        )
+    usable = [node for node in own if conditions.is_true(node.status.conditions, "Ready")]
+    usable = [node for node in usable if not node.spec.unschedulable]
+    if not usable:
+        name = own[0].metadata.name
+        raise CommandError(f"this machine's node {name} takes no pods: see `howbectl why node/{name}`")
+    return sorted(node.metadata.name for node in usable)
+
+
+def _is_this_machine(node: Node) -> bool:
+    """Cloned machines have the same id, and machines at other sites may have the same address."""
+    id_file = Path("/etc/machine-id")
+    if id_file.exists() and id_file.read_text(encoding="ascii").strip() != node.status.node_info.machine_id:
+        return False
+    address = next((each.address for each in node.status.addresses if each.type == "InternalIP"), "")
+    with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.bind((address, 0))
+        except OSError:
+            return False
+    return bool(address)
+
+
+async def _replication(client: Client, classes: Sequence[StorageClass], wishes: Wishes) -> Replication | None:
+    """Return what `--replicate-folders` needs, or None without that option. Raises CommandError."""
+    if not wishes.replicate_folders:
+        return None
+    replicated = [each for each in classes if each.provisioner == replication.PROVISIONER]
+    if not replicated:
+        raise CommandError(
+            "--replicate-folders needs replicated volumes, and the cluster has no class for them"
+        )
+    if wishes.hide_from and not wishes.without_backups and (problem := await why_no_backups(client)):
+        raise CommandError(
+            f"--hide-from lets h9s' backups take over, but {problem}. To go on without, add --without-backups"
+        )
+    storage_class = storage.default_class(replicated) or min(replicated, key=lambda each: each.metadata.name)
+    workloads = await list_labelled(client, (Deployment, StatefulSet, DaemonSet, CronJob, Pod), "", "")
+    return Replication(storage_class.metadata.name, wishes.hide_from, wishes.without_backups, workloads)
