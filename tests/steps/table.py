@@ -438,7 +438,7 @@ SLOW_AREAS = (
     ),
     Step(
         "twelve-stacks",
-        "an installation moves from Compose, and loses its proxy's machine; needs the kernel of smb",
+        "an installation is imported from Compose, and loses its old machine; needs the kernel of smb",
         (Tests("lab/installation/test_move.py"),),
         _GUESTS,
     ),

@@ -1,4 +1,4 @@
-"""The images of the installation: real Traefik, oauth2-proxy, Prometheus and PostgreSQL, and a small site."""
+"""The images of the installation: real Traefik, nginx, oauth2-proxy, Prometheus and PostgreSQL, and a site."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 
 import docker
 
-from cluster.images.published import BUSYBOX, own_name
+from cluster.images.published import BUSYBOX, NGINX, own_name
 from cluster.images.self_hosted import POSTGRES
 from cluster.lab.bare.system import cached
 from cluster.lab.engines import copy_images, new_image_cache
@@ -37,7 +37,7 @@ _SITE = Recipe(
         "usr/local/bin/psql": POSTGRES.files["usr/local/bin/psql"],
     },
 )
-_RECIPES = {"site:1": _SITE, "postgres:latest": POSTGRES, "busybox:latest": BUSYBOX}
+_RECIPES = {"site:1": _SITE, "postgres:latest": POSTGRES, "busybox:latest": BUSYBOX, "nginx:1": NGINX}
 
 
 def provide_images() -> Path:

@@ -31,9 +31,9 @@ class Site:
         self.virtual_address = lab.topology.free_address
         self.office = lab.topology.neighbour_address
 
-    def run(self, script, *, on=""):
+    def run(self, script, *, on="", timeout=TIMEOUT):
         on = on or next(filter(self.lab.is_running, self.machines))
-        return self.lab.run(on, "sh", "-ec", f"exec 2>&1; cd /root/stacks; {script}", timeout=TIMEOUT)
+        return self.lab.run(on, "sh", "-ec", f"exec 2>&1; cd /root/stacks; {script}", timeout=timeout)
 
     def copy(self, folder, *names, to, on):
         archive = pipe_through(["tar", "--create", "--dereference", f"--directory={folder}", *names])

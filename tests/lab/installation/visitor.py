@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
-from functools import partial
 
+from tests.lab.installation.ledger import MARK
 from tests.lab.installation.support import await_equal
 from tests.waiting import expiring
 
@@ -49,7 +49,10 @@ class Visitor:
             ("https", "docs"): (401, "401 Unauthorized"),
             ("https", "docs2", "-u", "ann:made-up"): (200, "admin"),
         }
-        ask = partial(self.site.ask, at=self.at, seconds=expiring(5))
+
+        def ask(*request, scheme):
+            status, text = self.site.ask(*request, scheme=scheme, at=self.at, seconds=expiring(5))
+            return status, "\n".join(line for line in text.splitlines() if not line.startswith(MARK))
 
         def first_wrong():
             answers = ((key, ask(*key[1:], scheme=key[0])) for key in expected)

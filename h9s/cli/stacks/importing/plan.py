@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s._pb.batch_pb2 import CronJob
 from h9s._pb.core_pb2 import Node, Pod
+from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import StorageClass
 from h9s.api import conditions
 from h9s.api.volumes import replication, storage
@@ -36,6 +37,7 @@ from h9s.stacks.installation.check import Checked, check_installation
 from h9s.stacks.installation.findings import Circumstances
 from h9s.stacks.installation.search import Found
 from h9s.stacks.members import Stack, list_labelled, plain_name
+from h9s.stacks.ports import claims
 from h9s.syntax.suggestions import suggestion
 
 if TYPE_CHECKING:
@@ -135,7 +137,16 @@ async def make_plan(client: Client, engine: Engine, records: Mapping[str, Record
     warnings = []
     if len(nodes) == 1:
         warnings.append("the cluster has only this machine, so no stack survives it until you add others")
+    if any(_publishes_ports(plan) for group in found_groups if group.can_move for plan in group.plans):
+        warnings.append(
+            "published ports answer at the addresses of all nodes, but no longer at 127.0.0.1, unless the files"
+            " publish them there. A program of this machine that calls localhost needs another address"
+        )
     return Plan(found_groups, own_nodes[0], machine.moved, warnings)
+
+
+def _publishes_ports(plan: ProjectPlan) -> bool:
+    return any(isinstance(each, Service) and claims(each) for each in plan.conversion.objects)
 
 
 @contextmanager
@@ -146,7 +157,7 @@ def _refusing(plan: ProjectPlan) -> Iterator[None]:
     except H9sError as error:
         if is_retriable(error):
             raise
-        plan.refusals += error.message.splitlines()
+        plan.refusals.append(error.message)
 
 
 class _Machine:

@@ -31,7 +31,7 @@ def _group_lines(group: Group, *, notes: bool) -> Iterator[str]:
     for plan in group.plans:
         if plan.refusals:
             yield f"{plan.name}: refused"
-            yield from (f"  error: {each}" for each in plan.refusals)
+            yield from (f"  error: {line}" for each in plan.refusals for line in each.splitlines())
         elif group.can_move:
             yield from _project_lines(plan, notes=notes)
         else:
