@@ -490,11 +490,13 @@ class StackOptions(_message.Message):
     SHARED_NETWORKS_FIELD_NUMBER: _builtins.int
     HARMLESS_MIDDLEWARES_FIELD_NUMBER: _builtins.int
     COPIED_FILES_FIELD_NUMBER: _builtins.int
+    PREFERRED_NODE_FIELD_NUMBER: _builtins.int
     docker_socket: _builtins.str
     routing: _builtins.str
     shared_networks: _builtins.str
     harmless_middlewares: _builtins.str
     copied_files: _builtins.str
+    preferred_node: _builtins.str
     def __init__(
         self,
         *,
@@ -503,10 +505,11 @@ class StackOptions(_message.Message):
         shared_networks: _builtins.str | None = ...,
         harmless_middlewares: _builtins.str | None = ...,
         copied_files: _builtins.str | None = ...,
+        preferred_node: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_copied_files", b"_copied_files", "_docker_socket", b"_docker_socket", "_harmless_middlewares", b"_harmless_middlewares", "_routing", b"_routing", "_shared_networks", b"_shared_networks", "copied_files", b"copied_files", "docker_socket", b"docker_socket", "harmless_middlewares", b"harmless_middlewares", "routing", b"routing", "shared_networks", b"shared_networks"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_copied_files", b"_copied_files", "_docker_socket", b"_docker_socket", "_harmless_middlewares", b"_harmless_middlewares", "_preferred_node", b"_preferred_node", "_routing", b"_routing", "_shared_networks", b"_shared_networks", "copied_files", b"copied_files", "docker_socket", b"docker_socket", "harmless_middlewares", b"harmless_middlewares", "preferred_node", b"preferred_node", "routing", b"routing", "shared_networks", b"shared_networks"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_copied_files", b"_copied_files", "_docker_socket", b"_docker_socket", "_harmless_middlewares", b"_harmless_middlewares", "_routing", b"_routing", "_shared_networks", b"_shared_networks", "copied_files", b"copied_files", "docker_socket", b"docker_socket", "harmless_middlewares", b"harmless_middlewares", "routing", b"routing", "shared_networks", b"shared_networks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_copied_files", b"_copied_files", "_docker_socket", b"_docker_socket", "_harmless_middlewares", b"_harmless_middlewares", "_preferred_node", b"_preferred_node", "_routing", b"_routing", "_shared_networks", b"_shared_networks", "copied_files", b"copied_files", "docker_socket", b"docker_socket", "harmless_middlewares", b"harmless_middlewares", "preferred_node", b"preferred_node", "routing", b"routing", "shared_networks", b"shared_networks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__copied_files: _TypeAlias = _typing.Literal["copied_files"]  # noqa: Y015
     _WhichOneofArgType__copied_files: _TypeAlias = _typing.Literal["_copied_files", b"_copied_files"]  # noqa: Y015
@@ -514,6 +517,8 @@ class StackOptions(_message.Message):
     _WhichOneofArgType__docker_socket: _TypeAlias = _typing.Literal["_docker_socket", b"_docker_socket"]  # noqa: Y015
     _WhichOneofReturnType__harmless_middlewares: _TypeAlias = _typing.Literal["harmless_middlewares"]  # noqa: Y015
     _WhichOneofArgType__harmless_middlewares: _TypeAlias = _typing.Literal["_harmless_middlewares", b"_harmless_middlewares"]  # noqa: Y015
+    _WhichOneofReturnType__preferred_node: _TypeAlias = _typing.Literal["preferred_node"]  # noqa: Y015
+    _WhichOneofArgType__preferred_node: _TypeAlias = _typing.Literal["_preferred_node", b"_preferred_node"]  # noqa: Y015
     _WhichOneofReturnType__routing: _TypeAlias = _typing.Literal["routing"]  # noqa: Y015
     _WhichOneofArgType__routing: _TypeAlias = _typing.Literal["_routing", b"_routing"]  # noqa: Y015
     _WhichOneofReturnType__shared_networks: _TypeAlias = _typing.Literal["shared_networks"]  # noqa: Y015
@@ -524,6 +529,8 @@ class StackOptions(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__docker_socket) -> _WhichOneofReturnType__docker_socket | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__harmless_middlewares) -> _WhichOneofReturnType__harmless_middlewares | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__preferred_node) -> _WhichOneofReturnType__preferred_node | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__routing) -> _WhichOneofReturnType__routing | None: ...
     @_typing.overload

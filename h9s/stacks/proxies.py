@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from h9s._pb.cluster_pb2 import ResourceAccess
 from h9s._pb.config_pb2 import ConfigMap, ServiceAccount
+from h9s._pb.core_pb2 import Node
 from h9s._pb.docker_view_pb2 import FindProxiesResponse, StackOptions, StackProxy, StackRecord
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.rbac_pb2 import ClusterRoleBinding
@@ -59,6 +60,11 @@ async def read_surroundings(client: Client, stack: Stack, given: StackOptions) -
     if given.copied_files:
         # An older server would forget the option, and the next deploy would mount the node's file again.
         await require_upgraded_servers(client, "--copy-files")
+    if given.preferred_node:
+        await require_upgraded_servers(client, "--prefer-node")
+        # Whoever may not read nodes has to spell the name right.
+        with suppress(ForbiddenError):
+            await client.get(Node, given.preferred_node)
     with advising_own_namespace(client, stack):
         surroundings = await client.find_proxies(stack.namespace, stack.name)
     surroundings.options.MergeFrom(given)

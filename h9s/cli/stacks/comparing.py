@@ -216,6 +216,7 @@ def _option_lines(options: StackOptions) -> list[str]:
         "--copy-files": options.copied_files,
         "--docker-socket": options.docker_socket,
         "--harmless-middlewares": options.harmless_middlewares,
+        "--prefer-node": options.preferred_node,
         "--routing": options.routing,
         "--share-networks": options.shared_networks,
     }

@@ -38,6 +38,7 @@ from h9s.compose.conversion.networks import convert_networking
 from h9s.compose.conversion.other_proxies import note_other_proxies
 from h9s.compose.conversion.placement import convert_placement
 from h9s.compose.conversion.pre_start import convert_pre_start
+from h9s.compose.conversion.preferred_node import prefer_node
 from h9s.compose.conversion.proxies import add_record, mark_proxies, note_routing
 from h9s.compose.conversion.routing import choose_routing
 from h9s.compose.conversion.shared_network import host_of, join_pods
@@ -163,6 +164,7 @@ def convert(
     volumes.keep_together([each for name, each in services.items() if name not in grouped])
     volumes.keep_writers_apart(list(services.values()))
     for name, service in services.items():
+        prefer_node(service)
         workloads.add_workload(service, awaited.get(name, set()))
     set_requests(context, sizes)
     # `granted` says that the stack's ServiceAccount may already read the cluster's view of Docker.

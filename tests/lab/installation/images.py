@@ -1,4 +1,4 @@
-"""The images of the installation: real Traefik, nginx, oauth2-proxy, Prometheus and PostgreSQL, and a site."""
+"""The images of the installation: real Traefik, nginx, oauth2-proxy, Prometheus, PostgreSQL, and a site."""
 
 from __future__ import annotations
 

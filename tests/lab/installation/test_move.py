@@ -93,7 +93,7 @@ def check_the_import_changes_no_answer(site, visitor, ledger, discovered):
 
     ledger.await_writes()
     print(
-        f"the import took {time.monotonic() - began:.0f} s; writes paused for {ledger.longest_pauses(began)} s"
+        f"the import took {time.monotonic() - began:.0f} s, with pauses of {ledger.longest_pauses(began)} s"
     )
     assert said.count("  survives its machine\n") == 13
     assert "lost:" not in said

@@ -120,6 +120,14 @@ if TYPE_CHECKING:
     ),
 )
 @click.option(
+    "--prefer-node",
+    metavar="NODE",
+    help=(
+        "Run the services that use their machine's network, ports or files on this node, unless it is down."
+        " An empty name turns that off."
+    ),
+)
+@click.option(
     "--print",
     "only_print",
     is_flag=True,
@@ -164,6 +172,7 @@ def deploy_command(
     share_networks: tuple[str, ...] = (),
     harmless_middlewares: str | None = None,
     copy_files: tuple[str, ...] = (),
+    prefer_node: str | None = None,
     keep_variables: bool = False,
     rehearse: bool = False,
     rehearse_only: bool = False,
@@ -175,7 +184,8 @@ def deploy_command(
     and variables as a new revision: see `howbectl stack history`.
 
     Without STACK, the name is the file's `name`, or that of its folder. The stack remembers --docker-socket,
-    --routing, --share-networks, --harmless-middlewares and --copy-files until you give them again.
+    --routing, --share-networks, --harmless-middlewares, --copy-files and --prefer-node until you give them
+    again.
 
     A deploy can only detect that a tag points to a new image if you may create pods. With --pull or
     `pull_policy: always`, the nodes pull the image even in a dry run. Port conflicts with other namespaces
@@ -213,6 +223,7 @@ def deploy_command(
         shared_networks=",".join(share_networks) if share_networks else None,
         harmless_middlewares=harmless_middlewares,
         copied_files=",".join(copy_files) if copy_files else None,
+        preferred_node=prefer_node,
     )
     if only_print:
         _print_manifests(project, stack, builds, options, with_namespace=not session.explicit_namespace)

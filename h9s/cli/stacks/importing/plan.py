@@ -30,6 +30,7 @@ from h9s.cli.stacks.importing.project_plan import Planner, ProjectPlan, compare_
 from h9s.cli.stacks.importing.projects import DockerProject, find_projects, read_files
 from h9s.cli.stacks.importing.records import Phase, Record
 from h9s.client.cluster.backup_targets import why_no_backups
+from h9s.client.cluster.releases import require_upgraded_servers
 from h9s.client.retry import is_retriable
 from h9s.diagnosis.verdict import listed
 from h9s.errors import CommandError, H9sError
@@ -96,6 +97,7 @@ class Plan:
 
 async def make_plan(client: Client, engine: Engine, records: Mapping[str, Record], wishes: Wishes) -> Plan:
     """Return the plan. Raises H9sError if this machine cannot import anything, or an option is wrong."""
+    await require_upgraded_servers(client, "stack import")
     nodes = (await client.list(Node)).items
     own_nodes = _own_nodes(nodes)
     classes = (await client.list(StorageClass)).items
@@ -139,8 +141,8 @@ async def make_plan(client: Client, engine: Engine, records: Mapping[str, Record
         warnings.append("the cluster has only this machine, so no stack survives it until you add others")
     if any(_publishes_ports(plan) for group in found_groups if group.can_move for plan in group.plans):
         warnings.append(
-            "published ports answer at the addresses of all nodes, but no longer at 127.0.0.1, unless the files"
-            " publish them there. A program of this machine that calls localhost needs another address"
+            "published ports answer at the addresses of all nodes, but no longer at 127.0.0.1, unless the"
+            " files publish them there. A program of this machine that calls localhost needs another address"
         )
     return Plan(found_groups, own_nodes[0], machine.moved, warnings)
 

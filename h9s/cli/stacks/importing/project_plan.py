@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
@@ -135,6 +136,8 @@ class Planner:
                 " with --name"
             )
         await self._choose_images(plan, stack)
+        options = copy.deepcopy(options)
+        options.preferred_node = self.nodes[0]
         request = DeployRequest(
             stack,
             plan.project,
