@@ -12,8 +12,14 @@ from pathlib import Path
 
 import pytest
 
+from cluster.git_server import serving_on_loopback
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.foreign import DockerForeignObjects
+from h9s.local_cluster.layout import Layout
+from h9s.local_cluster.manager import take_down
+from tests.backup_programs import system_program
+from tests.e2e.conftest import start
+from tests.e2e.gateways import admin_session, gateway_urls
 from tests.e2e.stack_project import BUSYBOX, SLEEPS
 from tests.e2e.support import Done, ForkedHowbectl
 from tests.integration.kubelet.drivers import CLOCK, IMAGE
@@ -155,6 +161,49 @@ async def test_a_confined_user_learns_only_that_the_project_has_data(shop):
     assert "volume db_data: a node's Docker has it" in refusal
     assert not re.search("guess|secret|/var/lib|_db_data", refusal)
     await shop.up("--start-empty", *as_user)
+
+
+@pytest.fixture
+def cluster_with_gateways(tmp_path_factory):
+    state_dir = tmp_path_factory.mktemp("gateways") / "state"
+    try:
+        yield start(state_dir, runtime="docker", workers=1, gateways=True).cluster
+    finally:
+        take_down(Layout(state_dir))
+
+
+async def test_the_web_page_and_a_sync_are_refused_too_and_can_start_empty(
+    shop, cluster_with_gateways, tmp_path
+):
+    system_program("sshd")
+    shop.write("volumes: [db_data:/data]", "db_data: {}")
+    await shop.compose("run", "--rm", "-T", "db", "touch", "/data/rows")
+    text, found = shop.file.read_text(), f"has the volume {shop.name}_db_data"
+    layout = cluster_with_gateways.layout
+
+    async with admin_session(layout, tmp_path) as session:
+
+        async def problems(**options: bool) -> str:
+            url = f"{gateway_urls(layout)[0]}/apis/h9s.io/v1/submissions?dryRun=All"
+            spec = {"text": text, "stack": {"name": shop.name, **options}}
+            async with session.post(url, json={"spec": spec}) as answer:
+                assert answer.status == 201, await answer.text()
+                return " ".join(each["message"] for each in (await answer.json())["status"]["problems"])
+
+        assert found in await problems()
+        assert found not in await problems(startEmpty=True)
+
+    howbectl = ForkedHowbectl(cluster_with_gateways)
+    (tmp_path / "git").mkdir()
+    with serving_on_loopback(tmp_path / "git") as server:
+        server.commit({f"{shop.name}/compose.yaml": text})
+        options = *shlex.split(server.key_options), "--create-service-account", "--yes"
+        await howbectl.run("sync", "add", "site", server.url, *options)
+        assert found in await howbectl.ok("get", "sync/site", "-o", "json")
+        assert not await howbectl.ok("get", "pvc", "-A", "-o", "name")
+        server.commit({".h9s.yaml": f"folders: {{{shop.name}: {{start-empty: true}}}}"})
+        await howbectl.ok("sync", "now", "site")
+    assert "db-data" in await howbectl.ok("get", "pvc", "-A", "-o", "name")
 
 
 async def test_an_old_container_on_a_host_folder_is_named_for_as_long_as_it_matters(shop, tmp_path):

@@ -12,4 +12,9 @@ def real_paths(paths: Iterable[str]) -> dict[str, str]:
     """Return each path with its form without symbolic links. One on a network file system stays as it is,
     because a look at it would hang if its server is down."""
     types = file_system_types()
-    return {path: path if is_on_network(path, types) else os.path.realpath(path) for path in paths}
+    real = {}
+    for path in paths:
+        # A pod can name a path with a null byte, which the kernel does not take.
+        can_look = "\0" not in path and not is_on_network(path, types)
+        real[path] = os.path.realpath(path) if can_look else path
+    return real

@@ -11,7 +11,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from h9s._pb import access_pb2, api_pb2, cluster_pb2, core_pb2, docker_view_pb2, plans_pb2
+from h9s._pb import access_pb2, api_pb2, cluster_pb2, core_pb2, docker_view_pb2, host_folders_pb2, plans_pb2
 from h9s._pb.saved_logs_pb2 import (
     FindSavedLogsRequest,
     FindSavedLogsResponse,
@@ -197,6 +197,8 @@ class FakeCluster(FakeApi):
             return access_pb2.DiscoverResponse()
         if isinstance(request, docker_view_pb2.FindProxiesRequest):
             return docker_view_pb2.FindProxiesResponse()
+        if isinstance(request, host_folders_pb2.FindInDockerRequest):
+            return host_folders_pb2.FindInDockerResponse()
         if isinstance(request, cluster_pb2.ReviewSelfRequest):
             # This cluster has no roles, and allows everything.
             return cluster_pb2.ReviewSelfResponse(name="admin", denials=[""] * len(request.accesses))
