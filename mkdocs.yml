@@ -56,6 +56,7 @@ nav:
   - Compose stacks:
       - stacks/deploy.md
       - stacks/check.md
+      - stacks/import.md
       - stacks/updates.md
       - stacks/rehearsals.md
       - stacks/history.md
