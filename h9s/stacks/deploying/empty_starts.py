@@ -135,7 +135,8 @@ def require_no_forgotten_data(
         *([f"Also, {remark}."] if remark else []),
         "Nothing was changed. `howbectl stack import` on that node moves the project with all its data.",
         f"Before you copy by hand, stop the project's containers{creation}.",
-        "To start without the data, deploy with --start-empty. A sync's option is `start-empty: true`.",
+        "To start without the data, add --start-empty to `howbectl stack deploy`, or choose that option on"
+        " the web page or for the sync's folder.",
     ]
     raise RefusedError("\n".join(text))
 

@@ -21,6 +21,8 @@ class HangingHowbelet(host_folders_pb2_grpc.LocalFoldersServicer):
     async def LookInDocker(self, request, context):
         await asyncio.Event().wait()
 
+    LookAtFolders = LookInDocker
+
 
 def docker_node(name, port, *, ready=True, runtime="docker://28.0"):
     made = node_at(name, "127.0.0.1", ready=ready)
