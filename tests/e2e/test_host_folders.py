@@ -282,6 +282,28 @@ def test_a_service_with_the_hosts_network_follows_the_folder_of_one_that_it_meet
     assert site.ok("exec deployment/broker -- cat /mnt/part/note") == "monday"
 
 
+def test_services_whose_volumes_are_apart_keep_running_until_these_are_brought_together(site):
+    site.namespace = "parted"
+    model = json.loads(compose(hub="one:/mnt", broker="two:/mnt")) | {"volumes": {"one": None, "two": None}}
+    for service in model["services"].values():
+        service["network_mode"] = "host"
+    together = json.dumps(model)
+    for service, node in zip(model["services"].values(), ("n1", "n2"), strict=True):
+        service["deploy"] = {"placement": {"constraints": [f"node.hostname == {node}"]}}
+    site.ok("stack deploy -c - parted", stdin=json.dumps(model))
+    before = running_pods(site)
+
+    refused = site.run("stack deploy -c - parted", stdin=together).output
+    assert "stack parted was not changed" in refused
+    assert "`howbectl volume move --node`" in refused
+    assert running_pods(site) == before
+
+    site.ok("stack stop parted")
+    site.ok("volume move two --node n1")
+    site.ok("stack deploy -c - parted", stdin=together)
+    assert nodes(site) == {"n1"}
+
+
 def test_a_deploy_and_why_name_a_device_that_no_node_has(site):
     site.namespace = "stick"
     text = json.dumps({"services": {"hub": {"image": "busybox", "devices": ["/dev/serial/by-id/none"]}}})

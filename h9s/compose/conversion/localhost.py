@@ -27,6 +27,10 @@ from h9s.compose.project import Model
 
 _PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 _LOCAL_PORT = re.compile(r"(?:localhost|127\.0\.0\.1):(\d{1,5})\b")
+_TOGETHER = (
+    "these services run on one machine, so that they can meet at 127.0.0.1. If they have volumes on different"
+    " machines, use `howbectl volume move --node`, or give them different placement constraints"
+)
 _ONLY_ON_ITS_MACHINE = (
     "open only on the pod's machine, which may not be the one that it ran on before. A program of the host or"
     " another stack may then no longer find it: choose the machine in deploy.placement"
@@ -128,8 +132,7 @@ def _require_one_machine(group: Sequence[Service]) -> None:
         if requirements:
             affinity["nodeAffinity"] = {REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": requirements}]}}
         require_devices(service, devices)
-        text = "these services run on one machine, so that they can meet at its address, such as 127.0.0.1"
-        service.stack.top.section("services").note(service.name, text, harmless=True)
+        service.stack.top.section("services").note(service.name, _TOGETHER, harmless=True)
 
 
 def _node_requirements(service: Service) -> list[Model]:
