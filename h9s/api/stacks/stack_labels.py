@@ -39,6 +39,12 @@ GROUPS = "h9s.io/groups"
 TMPFS = "h9s.io/tmpfs"
 #: On a pod: host names, separated by commas, that stand for its machine.
 HOST_GATEWAY = "h9s.io/host-gateway"
+#: On a pod: its host name, which unlike `spec.hostname` may have dots, and also holds with `hostNetwork`.
+HOST_NAME = "h9s.io/hostname"
+#: On a pod: its domain, as in `docker run --domainname`.
+DOMAIN_NAME = "h9s.io/domainname"
+#: On a pod: further names, separated by commas, that its /etc/hosts has for its own address.
+OWN_NAMES = "h9s.io/own-names"
 #: On a pod: addresses, separated by commas, of the servers that the cluster's DNS asks for its other names.
 DNS = "h9s.io/dns"
 #: On a pod: `on-failure` lets a container stay ended if it exits with 0 although nobody has told it to stop.

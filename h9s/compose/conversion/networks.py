@@ -19,6 +19,7 @@ from h9s.compose.conversion import extras
 from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.extras import checked
 from h9s.compose.conversion.keys import Keys
+from h9s.compose.conversion.own_names import convert_own_names
 from h9s.compose.project import Model
 from h9s.compose.reading.short_syntax import port_range
 from h9s.syntax import names
@@ -56,6 +57,7 @@ def convert_networking(services: Sequence[Service]) -> None:
     if services:
         _note_merged_networks(services[0].stack, sorted(used))
     for service in services:
+        convert_own_names(service)
         _resolver(service)
         mode = service.keys.peek("network_mode")
         service.keys.accept("network_mode", "host", "none", "bridge", "default")
@@ -247,22 +249,8 @@ def _name(service: Service, targets: list[Model], links: list[str]) -> None:
 
 
 def _resolver(service: Service) -> None:
-    """Set the pod's host name, its entries in /etc/hosts, and the options of its resolver."""
+    """Set the pod's entries in /etc/hosts, and the options of its resolver."""
     keys, pod = service.keys, service.pod
-    hostname = keys.take("hostname", "")
-    if "{{" in hostname:
-        keys.note("hostname", "ignored: Swarm's templates are not expanded")
-    elif hostname:
-        pod["hostname"] = hostname
-        if names.dns_label_problem(hostname):
-            pod["hostname"] = object_name(hostname.partition(".")[0])
-            keys.note(
-                "hostname", "the container uses this simplified name as its host name", about=pod["hostname"]
-            )
-    elif "scale" not in keys and "replicas" not in service.deploy and service.deploy.peek("mode") != "global":
-        # Programs such as Kafka listen at the address of their service's name. As the host name, that name
-        # resolves to the pod's own address.
-        pod["hostname"] = service.object_name
     for entry in keys.take("extra_hosts", ()):
         name, _, address = entry.partition("=")
         if address == "host-gateway":

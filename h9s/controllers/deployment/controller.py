@@ -23,7 +23,7 @@ from h9s.controllers.deployment.decide import ObservedDeployment, decide
 from h9s.controllers.deployment.holds import Hold, Stops
 from h9s.controllers.deployment.rollout import is_recreated
 from h9s.controllers.ending_pods import affected_pods, awaited_until, is_ending
-from h9s.controllers.stacks import holds
+from h9s.controllers.stacks import holds, stop_order
 from h9s.controllers.workloads import WorkloadController
 
 
@@ -34,7 +34,8 @@ class DeploymentController(WorkloadController):
     stack's only writer is the exception, because h9s, and not the user, has chosen its strategy. Its
     pod is not waited for on a lost node, provided that an anti-affinity keeps the new pod off that machine.
 
-    The rollout of a stack's Deployment waits until the nodes have its images (`image_holds`).
+    The rollout of a stack's Deployment waits until the nodes have its images (`image_holds`), and its
+    stop until the services that depend on it have ended (`stop_order`).
     """
 
     name: ClassVar[str] = "deployment"
@@ -54,6 +55,7 @@ class DeploymentController(WorkloadController):
             Watch(self._cluster.cache.of(ImagePull), keys_of_old_and_new(image_holds.keys_of_pull)),
             Watch(self._cluster.cache.of(ImagePull), keys_of_old_and_new(self._keys_of_held_stack)),
             *holds.watches(self._cluster, self._cluster.deployments_by_stack),
+            *stop_order.watches(self._cluster),
         )
 
     async def decide(self, key: Key) -> Decision:
@@ -63,6 +65,8 @@ class DeploymentController(WorkloadController):
         next_name = revisions.new_replica_set(deployment).metadata.name
         replica_sets = self._cluster.replica_sets_by_controller.candidates(deployment, next_name=next_name)
         now = self._clock.wall()
+        if (kept_until := stop_order.kept_until(self._cluster, deployment)) > now:
+            return Decision(requeue_after=kept_until - now) if kept_until < math.inf else NOTHING_TO_DO
         existing_pods = self._pods(replica_sets) if is_recreated(deployment) else ()
         waits = [
             (pod, until) for pod in existing_pods if (until := self._awaited_until(deployment, pod)) > now

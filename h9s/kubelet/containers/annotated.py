@@ -66,6 +66,21 @@ def gateway_names(pod: core_pb2.Pod) -> tuple[str, ...]:
     return _of_all(pod, stack_labels.HOST_GATEWAY, container_extras.host_name)
 
 
+def host_name(pod: core_pb2.Pod) -> str:
+    """Return the host name that replaces the one in the pod's spec, or ""."""
+    return next(iter(_of_all(pod, stack_labels.HOST_NAME, str)), "")
+
+
+def domain_name(pod: core_pb2.Pod) -> str:
+    """Return the domain of the pod's host name, or ""."""
+    return next(iter(_of_all(pod, stack_labels.DOMAIN_NAME, str)), "")
+
+
+def own_names(pod: core_pb2.Pod) -> tuple[str, ...]:
+    """Return the further names of the pod's address. Raises InvalidError."""
+    return _of_all(pod, stack_labels.OWN_NAMES, container_extras.host_name)
+
+
 def _of_all(pod: core_pb2.Pod, annotation: str, read: Callable[[str], str]) -> tuple[str, ...]:
     """Return the entries of all containers, each once. This is for settings that a pod's containers share."""
     containers = (*pod.spec.init_containers, *pod.spec.containers)

@@ -11,7 +11,7 @@ from h9s.api.stacks import stack_labels
 from h9s.api.workloads import pods
 from h9s.errors import InvalidError
 from h9s.kubelet.containers import container_roles, etc_files
-from h9s.kubelet.containers.annotated import extras_of, has_init, shares_processes
+from h9s.kubelet.containers.annotated import domain_name, extras_of, has_init, host_name, shares_processes
 from h9s.kubelet.containers.environment import expand
 from h9s.kubelet.containers.run_options import ContainerConfigError
 from h9s.kubelet.containers.security_context import non_root_problem, security_of, sysctls_of
@@ -109,6 +109,8 @@ def sandbox_config(
         host_pid=pod.spec.host_pid,
         host_ipc=pod.spec.host_ipc,
         sysctls=sysctls_of(pod),
+        keeps_hostname=bool(host_name(pod)),
+        domain_name=domain_name(pod),
     )
 
 

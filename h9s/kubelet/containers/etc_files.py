@@ -59,7 +59,7 @@ def files(
     connected = connected and not pod.spec.host_network
     # These names come from an annotation, and stand for the pod's machine, like Docker's `host-gateway`.
     gateway_names = annotated.gateway_names(pod)
-    if connected or pod.spec.host_aliases or pod.spec.subdomain or gateway_names:
+    if connected or pod.spec.host_aliases or pod.spec.subdomain or gateway_names or annotated.own_names(pod):
         machine = _read(HOSTS) if pod.spec.host_network else ""
         contents[HOSTS] = hosts(pod, pod_ip=pod_ip, machine=machine, domain=names.domain)
     if gateway_names:
@@ -82,6 +82,8 @@ def asks_cluster(pod: core_pb2.Pod) -> bool:
 
 def hostname(pod: core_pb2.Pod, *, domain: str = NO_NAMES.domain) -> str:
     """Return the pod's host name, with its domain if setHostnameAsFQDN is set."""
+    if given := annotated.host_name(pod):
+        return given
     if pod.spec.set_hostname_as_fqdn and pod.spec.subdomain:
         return full_name(pod, domain=domain)
     return _short_name(pod)
@@ -97,12 +99,20 @@ def hosts(pod: core_pb2.Pod, *, pod_ip: str, machine: str = "", domain: str = NO
     network."""
     lines = [machine.rstrip("\n") if machine else _LOCAL_HOSTS.rstrip("\n")]
     if pod_ip and not pod.spec.host_network:
-        names = [_short_name(pod)]
-        if pod.spec.subdomain:
-            names.insert(0, full_name(pod, domain=domain))
-        lines.append("\t".join([pod_ip, *names]))
+        lines.append("\t".join([pod_ip, *_own_names(pod, domain)]))
     lines += ["\t".join([alias.ip, *alias.hostnames]) for alias in pod.spec.host_aliases]
     return "\n".join(lines) + "\n"
+
+
+def _own_names(pod: core_pb2.Pod, domain: str) -> list[str]:
+    """Return the names of the pod's address. The first one is what `hostname -f` prints."""
+    own = annotated.host_name(pod) or _short_name(pod)
+    names = [own, own.partition(".")[0], *annotated.own_names(pod)]
+    if own_domain := annotated.domain_name(pod):
+        names.insert(0, f"{own}.{own_domain}")
+    if pod.spec.subdomain:
+        names.insert(0, full_name(pod, domain=domain))
+    return _once(names)
 
 
 def machine_resolver(pod: core_pb2.Pod, *, read: Callable[[str], str] | None = None) -> str:

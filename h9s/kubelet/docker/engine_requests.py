@@ -72,10 +72,12 @@ def sandbox_body(
     }
     if config.sysctls:
         host_config["Sysctls"] = dict(config.sysctls)
+    names = {"Domainname": config.domain_name} if config.domain_name else {}
+    if config.keeps_hostname or not config.host_network:
+        names["Hostname"] = config.hostname
     return {
         "Image": image,
-        # With the host's network, the pod has the host's name.
-        **({} if config.host_network else {"Hostname": config.hostname}),
+        **names,
         "Labels": owner.of_sandbox(config),
         "User": "65534:65534",
         "StopSignal": "SIGKILL",

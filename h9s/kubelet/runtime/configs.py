@@ -113,6 +113,9 @@ class SandboxConfig:
     host_ipc: bool = False
     #: Kernel settings of the pod's namespaces.
     sysctls: tuple[tuple[str, str], ...] = ()
+    #: Whether `hostname` also holds in the machine's network, where a pod otherwise has the machine's name.
+    keeps_hostname: bool = False
+    domain_name: str = ""
 
 
 class Size(NamedTuple):

@@ -2,7 +2,8 @@
 
 There are two additions, because programs rely on them. The Service's own name has SRV records for all
 ports, and endpoints with a hostname have names even if the Service is not headless. Services of stacks
-also have aliases, and Swarm's name for their endpoints, `tasks.NAME`.
+also have aliases, and Swarm's name for their endpoints, `tasks.NAME`. As in Docker, the address of each of
+their pods has a name.
 
 The name of a stack's Service resolves to its cluster IP, which forwards all ports. A headless Service
 would reach every port too, but programs that resolve a name only once, such as nginx, would lose a pod
@@ -97,12 +98,13 @@ def slice_records(
     extra_names = aliases if is_headless else []
     if stack_labels.has_all_ports(service):
         extra_names = [*extra_names, *filter(None, (_try_below(each, "tasks") for each in (name, *aliases)))]
+    names_endpoints = is_headless or stack_labels.has_all_ports(service)
     all_addresses = _Collector()
     for endpoint in _published(service, endpoint_slice):
         if extra_names:
             for address in endpoint.addresses:
                 all_addresses.add_address(name, address)
-        target = _target(endpoint, name) if is_headless or endpoint.hostname else None
+        target = _target(endpoint, name) if names_endpoints or endpoint.hostname else None
         if target is None:
             continue
         for address in target.addresses:

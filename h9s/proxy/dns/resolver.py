@@ -1,8 +1,9 @@
 """Answers queries: from the cluster's zone if the name is in it, and otherwise from upstream servers.
 
 The names of services on the networks of stacks (see `stack_networks`) are a third source. Those without a
-dot are answered at once. Those with a dot are tried last, after the pod has tried its search domains and
-the upstream servers have been asked. So no stack can take over a name of the cluster or of the internet.
+dot are answered at once, and so are the aliases of the pod's own namespace, which it would also find through
+its search domains. Other names with a dot are tried last, after the upstream servers have been asked. So no
+stack can take over a name of the cluster or of the internet for others.
 
 `client` is always the address from which the query came. The answer for a stack's service depends on it.
 """
@@ -67,6 +68,10 @@ class Resolver:
         if (rehearsal := self.shared.rehearsal_of(client)) is not None:
             return self._answer_rehearsal(query, client, found, rehearsal)
         if found.outcome is Outcome.NOT_IN_ZONE:
+            # Other records of such a name, such as TXT, are still those of the internet.
+            is_address = self.is_ready and kind in (A, AAAA)
+            if is_address and (targets := self.shared.find_own_alias(_text(name), client)):
+                return self._for_one_client(query, self._lookup_all(targets, kind))
             known = self._upstream_of(client).known(_question(query, name, kind))
             return None if known is None else self._after_upstream(query, client, known)
         if not self.is_ready:

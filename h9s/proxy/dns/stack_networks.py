@@ -154,6 +154,14 @@ class SharedNames:
                     return [f"{prefix}{service}.{space}" for space, service in sorted(answers.pop())]
         return []
 
+    def find_own_alias(self, name: str, client: str) -> list[str]:
+        """Return what `find` does, but only if the name is an alias with a dot in the pod's own namespace."""
+        if "." not in name or not self.knows(name):
+            return []
+        namespaces = {pod.namespace for pod in self._askers(client, "")}
+        found = self.find(name, client, dotted_aliases=True)
+        return found if {each.rpartition(".")[2] for each in found} == namespaces else []
+
     def _askers(self, client: str, namespace: str) -> list[PodInfo]:
         """Return the pods that may have sent a query from this address.
 

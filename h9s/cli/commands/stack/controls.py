@@ -56,6 +56,8 @@ def stop_command(session: Session, /, **options: Any) -> None:
 
     Their pods are deleted, along with any files that are not in a volume. Named volumes, published ports and
     the number of replicas are kept. `howbectl stack start` or the next deploy starts the services again.
+
+    A service stops after those that depend on it.
     """
     _control(session, "Stop", **options)
 
@@ -162,6 +164,8 @@ def remove_command(
 ) -> None:
     """Remove stacks, and wait until their pods are gone.
 
+    A service stops after those that depend on it. With --detach, all stop at once.
+
     Volumes are kept unless you add --volumes. The exceptions are the unnamed volumes of a service with
     several replicas or with Swarm's `deploy` keys, and of a job that other services wait for. These are
     always deleted with their pods.
@@ -169,7 +173,7 @@ def remove_command(
     The stack's history, stored files and checkpoints are deleted too, unless a volume is kept.
     """
     from h9s.cli.reporter import TerminalReporter
-    from h9s.cli.stacks.removal import wait_until_removed
+    from h9s.cli.stacks.removal import stop_in_order, wait_until_removed
     from h9s.stacks.data import forgetful_services, unnamed_volumes_warning
     from h9s.stacks.history.storage import history_objects
     from h9s.stacks.removal import remove_stack_in_batches
@@ -191,6 +195,8 @@ def remove_command(
     async def work(stacks: Sequence[Stack], client: Client) -> None:
         removals = []
         for stack in stacks:
+            if not detach:
+                await stop_in_order(client, stack, timeout=timeout)
             removal = await remove_stack_in_batches(
                 client, stack, TerminalReporter(), volumes=volumes, custom_kinds=custom_kinds
             )

@@ -263,3 +263,15 @@ async def test_nothing_is_forwarded_for_what_may_be_a_new_pod_of_a_rehearsal(wor
     world.shared.pod_changed(known, new)
     assert (await world.ask("example.com", "10.244.0.250")).rcode() == dns.rcode.SERVFAIL
     assert await world.find("example.com") == "outside"
+
+
+@pytest.mark.parametrize("is_offline", [False, True])
+async def test_an_alias_with_a_dot_needs_no_search_list_in_its_own_stack(is_offline):
+    world = SharedNameResolver()
+    world.deploy("site", web=ON)
+    world.deploy("shop", app=ON, auth="networks: {t2_proxy: {aliases: [auth.example.com]}}")
+    world.is_offline = is_offline
+    assert await world.find("auth.example.com.", "app.shop") == "auth.shop"
+    assert await world.find("auth.example.com.", "web.site") == ("" if is_offline else "outside")
+    text = await world.ask("auth.example.com.", world.pods["app.shop"].status.pod_ip, "TXT")
+    assert text.rcode() == (dns.rcode.SERVFAIL if is_offline else dns.rcode.NOERROR)
