@@ -302,7 +302,7 @@ AREAS = (
             Tests(
                 "e2e/compose_config e2e/test_compose_parity.py e2e/test_stack_volumes.py"
                 " e2e/test_saved_logs.py e2e/test_rehearsals.py e2e/test_stack_steps_and_socket.py"
-                " e2e/test_compose_leftovers.py",
+                " e2e/test_compose_observations.py e2e/test_compose_leftovers.py",
                 processes=2,
             ),
             Tests("e2e/stack_import"),
