@@ -30,7 +30,7 @@ FILL_FROM_IMAGE = "h9s.io/fill-from-image"
 ULIMITS = "h9s.io/ulimits"
 #: On a pod: devices of its machine, one per line: `/dev/sda:/dev/xvda:rwm`, or a name of CDI.
 DEVICES = "h9s.io/devices"
-#: A label on the pods of a stack that meet at 127.0.0.1, and so run on one machine.
+#: The label of a pod that meets others of its stack at 127.0.0.1, and so runs on one machine with them.
 LOCALHOST_GROUP = "h9s.io/localhost-group"
 #: On a pod: further groups of its processes, with names from the image, separated by commas.
 GROUPS = "h9s.io/groups"
