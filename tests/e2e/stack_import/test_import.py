@@ -124,13 +124,20 @@ async def test_files_that_do_not_reproduce_the_containers_are_refused_with_each_
         "the container has another entrypoint or command",
         "the container does not publish 127.0.0.1:80/tcp",
         "user is '' in the container, and '5' in the files",
-        "service added: it has no containers, and the files ask for 1",
+        "service added: the files ask for 1 of its containers, and Docker has 0",
         "the files have no service extra",
+        "Do not run `docker compose up` now",
         "export them if your shell had them: FROM_SHELL",
     ):
         assert difference in done.out
     assert "hunter2" not in done.out + done.err
     assert host.state(name, "app") == ("running", "always")
+
+    (host.folder / name / "compose.yaml").rename(host.folder / "moved.yaml")
+    unreadable = await host.run_import("--yes", name)
+    (host.folder / "moved.yaml").rename(host.folder / name / "compose.yaml")
+    assert unreadable.code == 1
+    assert "compose.yaml does not exist" in unreadable.out
 
 
 async def test_a_project_with_many_keys_and_files_reproduces_its_containers(host):
@@ -236,6 +243,24 @@ async def test_an_import_that_is_killed_at_each_step_goes_on_and_loses_nothing(h
     await host.assert_nothing_lost(name, "db", "/data/rows")
     await host.imported("--undo")
     assert host.state(name, "db") == ("running", "always")
+
+
+async def test_containers_that_have_run_since_the_last_copy_must_be_imported_anew(host):
+    service = ledger("/data/rows", volumes=["data:/data"])
+    name = await host.up("db", services={"db": service}, volumes={"data": None})
+    await host.until_counting(name, "db")
+    await host.kill_import_at(": deploying", name)
+    await host.compose(name, "start")
+    await host.compose(name, "stop")
+
+    refused = await host.run_import("--yes", name)
+
+    assert refused.code == 1
+    assert "have run since their data was copied" in refused.out
+    assert "is unfinished, and they may be down" in refused.out
+    await host.imported("--undo", name)
+    await host.imported("--replace-volumes", name)
+    await host.assert_nothing_lost(name, "db", "/data/rows")
 
 
 async def test_another_writer_of_a_volume_is_refused_and_a_reader_is_named(host):

@@ -181,7 +181,9 @@ class _Run:
 
         async def describe(client: Client) -> None:
             for name in projects:
-                lines = await self._way_back(client, ()).describe(name)
+                lines = await self._way_back(client, ()).describe(
+                    name, is_named=name in self._wishes.projects
+                )
                 for line in (f"{name}: goes back to Docker", *(f"  {each}" for each in lines)):
                     click.echo(printable(line))
 

@@ -35,6 +35,8 @@ class Container:
     is_running: bool
     #: As `docker update --restart` takes it, such as `always` or `on-failure:3`.
     restart_policy: str
+    #: What is the matter with it, such as `is unhealthy`, or "" if it works or has completed.
+    trouble: str
     #: The answer of `docker inspect`.
     inspected: Mapping[str, Any]
 
@@ -46,8 +48,8 @@ class Container:
         if restart_policy == "on-failure" and policy.get("MaximumRetryCount"):
             restart_policy += f":{policy['MaximumRetryCount']}"
         # Docker also counts a container as running while it is paused, or waits for its restart.
-        is_running = inspected["State"]["Running"]
-        return cls(inspected["Id"], inspected["Name"].lstrip("/"), is_running, restart_policy, inspected)
+        state, name = inspected["State"], inspected["Name"].lstrip("/")
+        return cls(inspected["Id"], name, state["Running"], restart_policy, _trouble(state), inspected)
 
     @property
     def config(self) -> Mapping[str, Any]:
@@ -91,19 +93,6 @@ class Container:
         return str(self.inspected["State"]["StartedAt"])
 
     @property
-    def trouble(self) -> str:
-        """What is the matter with it, such as `is unhealthy`, or "" if it works or has completed."""
-        state = self.inspected["State"]
-        if not self.is_running:
-            return f"has exited with code {state['ExitCode']}" if state["ExitCode"] else ""
-        if state.get("Restarting"):
-            return "keeps restarting"
-        # Docker also calls a container unhealthy after it was stopped.
-        if state["Running"] and (state.get("Health") or {}).get("Status") == "unhealthy":
-            return "is unhealthy"
-        return ""
-
-    @property
     def networks(self) -> Mapping[str, Any]:
         """Its settings on each of its networks, by the network's name."""
         return self.inspected["NetworkSettings"].get("Networks") or {}
@@ -123,3 +112,13 @@ class Container:
                     Mount(each["Source"], posixpath.normpath(each["Destination"]), volume, each["RW"])
                 )
         return found
+
+
+def _trouble(state: Mapping[str, Any]) -> str:
+    if not state["Running"]:
+        return f"has exited with code {state['ExitCode']}" if state["ExitCode"] else ""
+    if state.get("Restarting"):
+        return "keeps restarting"
+    if (state.get("Health") or {}).get("Status") == "unhealthy":
+        return "is unhealthy"
+    return ""

@@ -135,14 +135,17 @@ class Claims:
         await self.client.update(target)
 
 
-async def discard_unused_claims(client: Client, stack: Stack, timeout: float) -> None:
+async def discard_unused_claims(client: Client, stack: Stack, timeout: float) -> list[str]:
     """Delete the claims that an interrupted import has created for host folders, and has not written to yet.
-    They have the names that the folders' ties would need."""
-    for name, claim in (await read_claims(client, stack)).items():
+    They have the names that the folders' ties need in a dry run. Return a sentence for each."""
+    claims, said = await read_claims(client, stack), []
+    for name, claim in claims.items():
         source = claim.metadata.annotations.get(IMPORTING)
         if source and host_folders.claim_name(source) == name and not host_folders.folder_of(claim):
-            await _delete_helpers(client, stack, list(await read_claims(client, stack)))
+            await _delete_helpers(client, stack, list(claims))
             await _delete_claim(client, claim, timeout)
+            said.append(f"the empty claim {name} of an interrupted import was deleted")
+    return said
 
 
 async def _delete_claim(client: Client, claim: PersistentVolumeClaim, timeout: float) -> None:

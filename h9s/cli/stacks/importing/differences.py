@@ -34,6 +34,9 @@ _OWN_LABELS = ("com.docker.", "desktop.docker.io/")
 _RANDOM_NAME = re.compile(r"[0-9a-f]{64}")
 #: Compose's keys that are true or false, each with Docker's name for it in `HostConfig`.
 _SWITCHES = {"privileged": "Privileged", "read_only": "ReadonlyRootfs", "init": "Init"}
+#: Compose 1 adds this variable when it replaces a container that has volumes.
+_AFFINITY = "affinity:container"
+_PROXY_VARIABLES = ("HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "NO_PROXY", "ALL_PROXY")
 _NAMES_SHOWN = 8
 
 
@@ -73,6 +76,24 @@ def anonymous_volumes(container: Container, service: Model, image: Mapping[str, 
     return found
 
 
+def proxy_variables(container: Container, service: Model) -> list[str]:
+    """Return the container's variables that Compose has added from the proxies of `~/.docker/config.json`."""
+    written = service.get("file_variables", {}) | service.get("environment", {})
+    actual = _variables(container.config)
+    return [name for name in actual if name.upper() in _PROXY_VARIABLES and written.get(name) is None]
+
+
+def has_other_mounts(running: DockerProject, project: Project) -> bool:
+    """Return whether the files would put other data at a path at which a container has some now."""
+    for name, service in project.services.items():
+        written = _written_mounts(project, service)
+        for container in running.containers_of(name):
+            for mount in container.mounts:
+                if mount.target in written and _source(written[mount.target]) != _source(mount):
+                    return True
+    return False
+
+
 def _services(running: DockerProject, project: Project) -> Iterator[str]:
     for container in running.containers:
         if container.is_running and container.is_one_off:
@@ -84,7 +105,7 @@ def _services(running: DockerProject, project: Project) -> Iterator[str]:
         wanted = keys.section("deploy").integer("replicas", keys.integer("scale", 1))
         count = len(running.containers_of(name))
         if count != wanted and "provider" not in service:
-            yield f"service {name}: it has {count or 'no'} containers, and the files ask for {wanted}"
+            yield f"service {name}: the files ask for {wanted} of its containers, and Docker has {count}"
 
 
 def _volume_drivers(project: Project, volumes: Inspected) -> Iterator[str]:
@@ -105,7 +126,10 @@ def _of_container(
     service = project.services[name]
     yield from _image(container, service)
     variables = service.get("file_variables", {}) | service.get("environment", {})
-    yield from _entries("variables", variables, _variables(container.config), _variables(image))
+    actual = _variables(container.config)
+    for added in (_AFFINITY, *proxy_variables(container, service)):
+        actual.pop(added, "")
+    yield from _entries("variables", variables, actual, _variables(image))
     labels = {key: value or "" for key, value in service.get("labels", {}).items()}
     yield from _entries(
         "labels", _without_own(labels), _without_own(container.labels), image.get("Labels") or {}
@@ -209,8 +233,11 @@ def _written_mounts(project: Project, service: Model) -> dict[str, Mount]:
 
 
 def _described(mount: Mount) -> str:
-    source = f"the volume {mount.volume}" if mount.volume else os.path.realpath(mount.source)
-    return source if mount.is_written else f"{source} (read-only)"
+    return _source(mount) if mount.is_written else f"{_source(mount)} (read-only)"
+
+
+def _source(mount: Mount) -> str:
+    return f"the volume {mount.volume}" if mount.volume else os.path.realpath(mount.source)
 
 
 def _networks(container: Container, project: Project, service: Model) -> Iterator[str]:
@@ -262,8 +289,8 @@ def _settings(container: Container, image: Mapping[str, Any], keys: Keys) -> Ite
     pairs: dict[str, tuple[object, object]] = {
         "user": (str(keys.take("user", "")) or image.get("User") or "", config.get("User") or ""),
         "working_dir": (
-            keys.take("working_dir") or image.get("WorkingDir") or "",
-            config.get("WorkingDir") or "",
+            posixpath.normpath(keys.take("working_dir") or image.get("WorkingDir") or "/"),
+            posixpath.normpath(config.get("WorkingDir") or "/"),
         ),
         "cap_add": (_capabilities(keys.take("cap_add")), _capabilities(host.get("CapAdd"))),
         "cap_drop": (_capabilities(keys.take("cap_drop")), _capabilities(host.get("CapDrop"))),

@@ -27,7 +27,7 @@ from h9s.cli.errors import print_warning
 from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.waiting import waiting_for
 from h9s.cli.stacks.importing.engine import Engine
-from h9s.cli.stacks.importing.records import Phase, Record, Records
+from h9s.cli.stacks.importing.records import OldContainer, Phase, Record, Records
 from h9s.diagnosis.verdict import listed
 from h9s.errors import CommandError, H9sError
 from h9s.stacks.deploying.existing import read_claims
@@ -76,8 +76,9 @@ class WayBack:
     #: How long the pods may take to end, in seconds. 0 means no limit.
     timeout: float
 
-    async def describe(self, project: str) -> list[str]:
-        """Return what going back does to a project and its data. Raises CommandError if it cannot go back."""
+    async def describe(self, project: str, *, is_named: bool) -> list[str]:
+        """Return what going back does to a project and its data. Raises CommandError if it cannot go back, or
+        if there is little to go back to and the user has not named it."""
         record = self.records.by_project[project]
         lines = []
         if record.phase is not Phase.STOPPING:
@@ -88,6 +89,11 @@ class WayBack:
                 raise CommandError(f"{project} would run twice: {synced[0]}. Remove it from the sync first")
             lines.append(f"the stack {record.stack} is removed, and its volumes are kept")
         gone = [each.name for each in record.containers if await self.engine.container(each.id) is None]
+        if gone and not is_named:
+            raise CommandError(
+                f"Docker no longer has the container {gone[0]} of {project}. Add --leave {project} to keep"
+                " its stack, or name the projects that go back"
+            )
         if gone:
             lines.append(
                 f"Docker no longer has {listed(gone)}, so run `docker compose up -d` afterwards. If its"
@@ -107,11 +113,15 @@ class WayBack:
         try:
             await self._go(projects)
         except H9sError as error:
-            left = [name for name in projects if name in self.records.by_project]
-            raise CommandError(
-                f"{error.message}\nDocker does not run {listed(left)} yet. To try again, run `howbectl stack"
-                f" import --undo {' '.join(left)}`."
-            ) from error
+            raise CommandError(f"{error.message}\n{self._how_to_go_on(projects)}") from error
+        except BaseException:
+            print_warning(printable(f"the way back was interrupted. {self._how_to_go_on(projects)}"))
+            raise
+
+    def _how_to_go_on(self, projects: Sequence[str]) -> str:
+        left = [name for name in projects if name in self.records.by_project]
+        command = f"howbectl stack import --undo {' '.join(left)}"
+        return f"Docker does not run all of {listed(left)} yet: run `{command}`."
 
     async def _go(self, projects: Sequence[str]) -> None:
         records = [self.records.by_project[name] for name in projects]
@@ -131,11 +141,16 @@ class WayBack:
         for record in deployed:
             await self._wait_for_last_pod(record)
         fates = {each.project: await self._fate_of_data(each) for each in deployed}
+        problems = []
         for record in records:
-            await self._start_containers(record)
-            self.records.forget(record.project)
+            own_problems = await self._start_containers(record)
+            if not own_problems:
+                self.records.forget(record.project)
+            problems += own_problems
             for line in fates.get(record.project, ()):
                 _say(f"{record.project}: {line}")
+        if problems:
+            raise CommandError("\n".join(problems))
 
     async def _wait_for_last_pod(self, record: Record) -> None:
         stack = record.deployed
@@ -156,16 +171,28 @@ class WayBack:
                     return
                 await asyncio.sleep(_POLL_SECONDS)
 
-    async def _start_containers(self, record: Record) -> None:
+    async def _start_containers(self, record: Record) -> list[str]:
+        """Start all that can start, and return why the others cannot."""
         _say(f"{record.project}: starting its containers")
+        problems = []
         for old in record.containers:
-            container = await self.engine.container(old.id)
-            if container is None:
-                print_warning(printable(f"the container {old.name} is gone: run `docker compose up -d`"))
-                continue
-            await self.engine.set_restart_policy(container, old.restart_policy)
-            if old.was_running and not container.is_running:
-                await self.engine.start(container)
+            try:
+                await self._start(old, may_be_stopping=record.phase is Phase.STOPPING)
+            except CommandError as error:
+                problems.append(error.message)
+        return problems
+
+    async def _start(self, old: OldContainer, *, may_be_stopping: bool) -> None:
+        container = await self.engine.container(old.id)
+        if container is None:
+            print_warning(printable(f"the container {old.name} is gone: run `docker compose up -d`"))
+            return
+        if old.was_running and may_be_stopping:
+            # Docker completes a stop even if its caller is gone, and the container would then stay down.
+            await self.engine.stop(container)
+        await self.engine.set_restart_policy(container, old.restart_policy)
+        if old.was_running:
+            await self.engine.start(container)
 
 
 def _fate_of_claims(claims: Mapping[str, PersistentVolumeClaim]) -> Iterator[str]:

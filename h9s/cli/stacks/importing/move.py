@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -55,9 +55,6 @@ class Move:
         """Move the group, or else leave it to Docker. Raises CommandError, which says where it is now."""
         try:
             results = await self._move()
-        except (asyncio.CancelledError, KeyboardInterrupt):
-            print_warning(printable(f"interrupted; {self._state()}"))
-            raise
         except H9sError as error:
             # A stack that an earlier import has deployed may have served for days, so the user decides.
             if not self._has_begun or self._was_deployed_earlier:
@@ -65,6 +62,9 @@ class Move:
             click.echo(f"error: {printable(error.message)}", err=True)
             await self.way_back.go(self.group.names)
             raise CommandError(f"the import has failed, so Docker runs {self._names} again") from error
+        except BaseException:
+            print_warning(printable(f"the import was interrupted; {self._state()}"))
+            raise
         await self._tidy_up(results)
 
     async def _move(self) -> list[DeployResult]:
@@ -113,7 +113,7 @@ class Move:
 
     async def _stop_and_copy_changes(self, copiers: Sequence[Copier]) -> None:
         await self._require_same_containers()
-        self.records.save(map(self._record, self.group.plans))
+        self.records.save(self._record(plan, Phase.STOPPING, {}) for plan in self.group.plans)
         containers = [each for plan in self.group.plans for each in plan.running.containers]
         await gather_bounded(self.engine.set_restart_policy(each, NO_RESTART) for each in containers)
         _say(f"Stopping the containers of {self._names}")
@@ -126,7 +126,7 @@ class Move:
             before = stopped.get(container.id)
             if container.is_running or before is None or container.started_at != before.started_at:
                 raise CommandError(f"something has started the container {container.name} again")
-        self.records.advance(self.group.names, Phase.DEPLOYING)
+        self.records.save(self._record(plan, Phase.DEPLOYING, stopped) for plan in self.group.plans)
 
     async def _require_same_containers(self) -> None:
         """A `docker compose up` or an updater may have replaced containers since the plan was made."""
@@ -137,12 +137,18 @@ class Move:
     async def _containers_now(self) -> dict[str, Container]:
         return {each.id: each for each in await self.engine.containers() if each.project in self.group.names}
 
-    def _record(self, plan: ProjectPlan) -> Record:
+    def _record(self, plan: ProjectPlan, phase: Phase, stopped: Mapping[str, Container]) -> Record:
         place = {name: number for number, name in enumerate(plan.project.order)}
-        containers = sorted(plan.running.containers, key=lambda each: place.get(each.service, -1))
-        old = [OldContainer(each.id, each.name, each.is_running, each.restart_policy) for each in containers]
+        old = []
+        for each in sorted(plan.running.containers, key=lambda each: place.get(each.service, -1)):
+            started_at = stopped[each.id].started_at if each.id in stopped else ""
+            old.append(
+                OldContainer(
+                    each.id, each.name, each.is_running, each.restart_policy, each.trouble, started_at
+                )
+            )
         stack = plan.request.stack
-        return Record(plan.name, stack.name, stack.namespace, Phase.STOPPING, old, self.group.names)
+        return Record(plan.name, stack.name, stack.namespace, phase, old, self.group.names)
 
     async def _stop(self, plan: ProjectPlan) -> None:
         """Stop each service after those that depend on it, as Compose does."""
@@ -209,10 +215,7 @@ class Move:
         """Return in which state the group is left, and how to go on."""
         if not self._has_begun:
             return f"Docker still runs {self._names}. Run the command again to go on"
-        return (
-            f"the containers of {self._names} are stopped. Run the command again to go on, or `howbectl stack"
-            f" import --undo {' '.join(self.group.names)}` to go back"
-        )
+        return self.group.halfway
 
 
 def _say(text: str) -> None:

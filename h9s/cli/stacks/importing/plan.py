@@ -22,7 +22,7 @@ from h9s._pb.volumes_pb2 import StorageClass
 from h9s.api import conditions
 from h9s.api.volumes import replication, storage
 from h9s.cli.stacks.importing import groups
-from h9s.cli.stacks.importing.containers import Container
+from h9s.cli.stacks.importing.containers import NO_RESTART, Container
 from h9s.cli.stacks.importing.copying import discard_unused_claims
 from h9s.cli.stacks.importing.engine import Engine
 from h9s.cli.stacks.importing.host_folders import Replication
@@ -82,6 +82,19 @@ class Group:
     def can_move(self) -> bool:
         return not self.refusals and not any(each.refusals for each in self.plans)
 
+    @property
+    def was_interrupted(self) -> bool:
+        """Whether an earlier import has stopped its containers, and has not finished."""
+        return any(each.record and each.record.phase is not Phase.MOVED for each in self.plans)
+
+    @property
+    def halfway(self) -> str:
+        """What to tell the user while the group is between Docker and the cluster."""
+        return (
+            f"the import of {listed(self.names)} is unfinished, and they may be down. Run the command again"
+            f" to go on, or `howbectl stack import --undo {' '.join(self.names)}` to go back"
+        )
+
 
 @dataclass(frozen=True)
 class Plan:
@@ -101,26 +114,26 @@ async def make_plan(client: Client, engine: Engine, records: Mapping[str, Record
     nodes = (await client.list(Node)).items
     own_nodes = _own_nodes(nodes)
     classes = (await client.list(StorageClass)).items
-    containers = await engine.containers()
+    machine = _Machine(await engine.containers(), records, wishes)
     planner = Planner(
         client,
         engine,
         own_nodes,
-        containers,
+        machine.containers,
         await _replication(client, classes, wishes),
         wishes.replace_volumes,
         wishes.timeout,
     )
-    default_class = storage.default_class(classes)
-    machine = _Machine(containers, records, wishes)
+    default_class = storage.default_class(classes) or StorageClass()
     circumstances = Circumstances(
-        has_replicated_storage=default_class is not None
-        and default_class.provisioner == replication.PROVISIONER,
+        has_replicated_storage=default_class.provisioner == replication.PROVISIONER,
         with_loaded_images=[each.name for each in machine.found.values()],
         copied_files=machine.files_to_copy(),
     )
 
     for plan in machine.plans.values():
+        if plan.refusals:
+            continue
         with _refusing(plan):
             await compare_with_docker(plan, engine)
     checked = machine.check(circumstances)
@@ -128,10 +141,12 @@ async def make_plan(client: Client, engine: Engine, records: Mapping[str, Record
 
     has_proxy = False
     for plan in (plan for group in found_groups for plan in group.plans):
+        if plan.refusals:
+            continue
         with _refusing(plan):
             stack = Stack(plan.found.name, plain_name(plan.found.name))
             if not wishes.dry_run:
-                await discard_unused_claims(client, stack, wishes.timeout)
+                plan.warnings += await discard_unused_claims(client, stack, wishes.timeout)
             await planner.try_out(plan, stack, checked[plan.name].options, has_proxy=has_proxy)
             has_proxy = has_proxy or plan.conversion.record.proxy.runs
 
@@ -168,7 +183,11 @@ class _Machine:
     def __init__(
         self, containers: Sequence[Container], records: Mapping[str, Record], wishes: Wishes
     ) -> None:
-        self._containers, self._records, self._wishes = containers, records, wishes
+        self._records, self._wishes = records, wishes
+        #: All containers. Those that an import has stopped count as running, because their stacks do.
+        self.containers = [
+            records[each.project].as_before(each) if each.project in records else each for each in containers
+        ]
         now = find_projects(containers)
         for name in (*wishes.projects, *wishes.leave):
             if name not in now:
@@ -178,8 +197,8 @@ class _Machine:
                 )
         #: The projects that run, that were named, or that an import has stopped, as they were before that.
         self._projects = {
-            name: self._as_before(project)
-            for name, project in now.items()
+            name: project
+            for name, project in find_projects(self.containers).items()
             if project.is_running or name in records or name in wishes.projects
         }
         self.found = {
@@ -190,18 +209,13 @@ class _Machine:
         self.plans: dict[str, ProjectPlan] = {}
         for name in self._chosen():
             record = records.get(name)
-            if record is not None and record.phase is Phase.MOVED and not now[name].is_running:
+            problems = _record_problem(record, now[name])
+            if record is not None and record.phase is Phase.MOVED and not problems:
                 self.moved.append(name)
                 continue
             plan = ProjectPlan(self._projects[name], self.found[name], record)
-            plan.refusals += _record_problem(record, now[name]) or plan.found.problem.splitlines()
+            plan.refusals += problems or plan.found.problem.splitlines()
             self.plans[name] = plan
-
-    def _as_before(self, project: DockerProject) -> DockerProject:
-        record = self._records.get(project.name)
-        if record is None:
-            return project
-        return replace(project, containers=[record.as_before(each) for each in project.containers])
 
     def _stack_name(self, project: str) -> str:
         if project in self._records:
@@ -292,7 +306,7 @@ class _Machine:
                     " no longer find each other by name"
                 )
         networks = {network for plan in group.plans for network in plan.running.networks}
-        for container in self._containers:
+        for container in self.containers:
             shared = container.named_networks & networks
             if container.is_running and not container.project and shared:
                 group.warnings.append(
@@ -322,10 +336,12 @@ def _record_problem(record: Record | None, project: DockerProject) -> list[str]:
     undo = f"`howbectl stack import --undo {record.project}`"
     if record.phase is Phase.GOING_BACK:
         return [f"its way back to Docker was interrupted: run {undo}"]
-    if project.is_running:
+    if record.phase is Phase.DEPLOYING and record.has_run_since(project.containers):
+        return [f"its containers have run since their data was copied: run {undo}, and import it again"]
+    if any(each.is_running or each.restart_policy != NO_RESTART for each in project.containers):
         return [
-            f"it was imported as the stack {record.stack}, but containers of it run again. Stop them to keep"
-            f" the stack, or run {undo} to keep them"
+            f"it was imported as the stack {record.stack}, but its containers were started again. To keep the"
+            f" stack, run `docker compose down`: it lacks what they have written. To keep them, run {undo}"
         ]
     return []
 

@@ -35,9 +35,11 @@ def _group_lines(group: Group, *, notes: bool) -> Iterator[str]:
         elif group.can_move:
             yield from _project_lines(plan, notes=notes)
         else:
-            yield f"{plan.name}: stays under Compose"
+            yield f"{plan.name}: cannot move alone"
     yield from (f"error: {each}" for each in group.refusals)
-    if refused and len(refused) < len(group.plans):
+    if refused and group.was_interrupted:
+        yield f"warning: {group.halfway}"
+    elif refused and len(refused) < len(group.plans):
         yield f"To move the others without {listed(refused)}, add --leave {','.join(refused)}."
     if group.can_move:
         yield from (f"warning: {each}" for each in group.warnings)

@@ -12,7 +12,12 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks.stack_volumes import IMPORTING
 from h9s.api.volumes import host_folders
 from h9s.cli.stacks.importing.containers import Container
-from h9s.cli.stacks.importing.differences import docker_name, find_differences
+from h9s.cli.stacks.importing.differences import (
+    docker_name,
+    find_differences,
+    has_other_mounts,
+    proxy_variables,
+)
 from h9s.cli.stacks.importing.engine import Engine
 from h9s.cli.stacks.importing.host_folders import Replication, add_adopted_folders, add_new_folders
 from h9s.cli.stacks.importing.images import ServiceImage, choose_image
@@ -107,6 +112,11 @@ async def compare_with_docker(plan: ProjectPlan, engine: Engine) -> None:
     if not differences:
         return
     advice = "If the files are right, run `docker compose up -d` first"
+    if has_other_mounts(plan.running, project):
+        advice = (
+            "Do not run `docker compose up` now, because it would mount other data. If the files use `~` or"
+            " $HOME, set HOME to the home of the user who has started the project"
+        )
     if project.missed:
         names = listed(sorted(project.missed))
         advice += f". These variables are not set here, so export them if your shell had them: {names}"
@@ -175,12 +185,20 @@ class Planner:
         plan.notes = plan.conversion.notes
         plan.warnings += (each for each in warnings if each not in plan.notes and not each.startswith(LOST))
         for name in plan.project.order:
-            is_stopped = not any(each.is_running for each in plan.running.containers_of(name))
+            containers = plan.running.containers_of(name)
+            if not containers:
+                continue
+            if added := proxy_variables(containers[0], plan.project.services[name]):
+                plan.warnings.append(
+                    f"service {name} no longer gets {listed(added)} from the settings of `docker`: put them"
+                    " into its `environment` if it needs them"
+                )
+            is_stopped = not any(each.is_running for each in containers)
             if trouble := plan.troubles.get(name):
                 plan.warnings.append(
                     f"service {name} {trouble} under Docker: it is started, but not waited for"
                 )
-            elif is_stopped and plan.running.is_running and plan.running.containers_of(name):
+            elif is_stopped and plan.running.is_running:
                 plan.warnings.append(f"service {name} has ended under Docker, and is started again")
 
     async def _plan_data(self, plan: ProjectPlan, result: DeployResult) -> None:

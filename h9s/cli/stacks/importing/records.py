@@ -40,12 +40,15 @@ class Phase(StrEnum):
 
 @dataclass(frozen=True)
 class OldContainer:
-    """What an import changes of a container."""
+    """What a container was like before the import."""
 
     id: str
     name: str
     was_running: bool
     restart_policy: str
+    trouble: str
+    #: When it was last started. This is recorded once it has stopped, and tells whether it has run since.
+    started_at: str
 
 
 @dataclass(frozen=True)
@@ -69,8 +72,18 @@ class Record:
         """Return the container as it was before the import has stopped it."""
         for old in self.containers:
             if old.id == container.id:
-                return replace(container, is_running=old.was_running, restart_policy=old.restart_policy)
+                return replace(
+                    container,
+                    is_running=old.was_running,
+                    restart_policy=old.restart_policy,
+                    trouble=old.trouble,
+                )
         return container
+
+    def has_run_since(self, containers: Iterable[Container]) -> bool:
+        """Return whether one of the project's present containers has run since the last copy."""
+        started_at = {old.id: old.started_at for old in self.containers}
+        return any(each.is_running or each.started_at != started_at.get(each.id) for each in containers)
 
 
 class Records:
@@ -90,8 +103,12 @@ class Records:
         self.save([replace(self.by_project[name], phase=phase) for name in projects])
 
     def forget(self, project: str) -> None:
-        """Remove the record of a project that is Docker's again."""
-        self._write({name: each for name, each in self.by_project.items() if name != project})
+        """Remove a project that is Docker's again, also from its group."""
+        others = {}
+        for name, record in self.by_project.items():
+            if name != project:
+                others[name] = replace(record, group=[each for each in record.group if each != project])
+        self._write(others)
 
     def _read(self) -> dict[str, Record]:
         try:

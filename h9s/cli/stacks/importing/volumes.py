@@ -16,7 +16,7 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.meta_pb2 import ObjectMeta
@@ -106,22 +106,29 @@ class Data:
         return plan
 
     def _add_named_volumes(self, plan: DataPlan, manifests: Mapping[str, PersistentVolumeClaim]) -> None:
-        mounted = {mount.volume for each in self.running.containers for mount in each.mounts}
+        containers = [each for name in self.project.order for each in self.running.containers_of(name)]
+        mounted = {mount.volume for each in containers for mount in each.mounts}
         for key, written in self.project.model["volumes"].items():
             entry = written or {}
             name = docker_name(self.project, "volumes", key)
             claim = object_name(entry.get("name") or key)
             volume = self.volumes.get(name)
-            if volume is None or (name not in mounted and claim not in manifests):
+            if volume is None:
                 continue
             source = Path(volume["Mountpoint"])
             copy = Copy(f"the volume {name}", source, claim)
-            if volume["Driver"] != "local" or volume.get("Options"):
-                # Its files are elsewhere, and the stack mounts the same place if its files say where.
-                if entry.get("external") and claim not in self.existing:
+            if name not in mounted and claim not in manifests:
+                if not files.is_empty(source):
+                    plan.warnings.append(
+                        f"the volume {name} is not copied, because no active service mounts it"
+                    )
+            elif _is_mounted_from_elsewhere(volume):
+                # The stack mounts the same place, but only if its files say where that is.
+                gets_new_claim = claim in manifests and not manifests[claim].spec.volume_name
+                if gets_new_claim or (entry.get("external") and claim not in self.existing):
                     plan.refusals.append(
-                        f"the external volume {name} is a share or a device, which cannot be copied: replace"
-                        " `external` with its `driver_opts`"
+                        f"the volume {name} is a share or a device, which cannot be copied: describe it with"
+                        " `driver_opts` instead of `external`, or mount it on the machines and use that path"
                     )
             elif entry.get("external"):
                 plan.add(
@@ -184,6 +191,12 @@ class Data:
         return None
 
 
+def _is_mounted_from_elsewhere(volume: Mapping[str, Any]) -> bool:
+    """Return whether a volume's folder is only a mount point, which is empty while no container runs."""
+    options = volume.get("Options") or {}
+    return volume["Driver"] != "local" or bool(options.get("type") or options.get("device"))
+
+
 def measure_copies(plan: DataPlan) -> None:
     """Fill in the sizes. This blocks, and raises CommandError."""
     for copy in plan.copies:
@@ -204,7 +217,8 @@ def check_other_users(plan: DataPlan, others: Sequence[Container]) -> None:
             if is_written and not is_above:
                 plan.refusals.append(
                     f"the container {container.name} can write to {copy.title}, and the stack would not see"
-                    " that: stop that container, or let it mount this read-only"
+                    " that. Stacks share no volumes: let both use a host folder, or remove that container. If"
+                    " it only reads, let it mount this read-only"
                 )
             elif not is_above or not host_folders.is_system_path(path):
                 plan.warnings.append(

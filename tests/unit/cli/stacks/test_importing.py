@@ -87,7 +87,7 @@ def test_the_profile_is_chosen_that_starts_no_further_service(tmp_path):
         ("volumes: ['/srv/db:/data:ro']", "the container does not mount /srv/db (read-only) at /data"),
         ("ports: ['80:8080']", "the container does not publish 80:8080/tcp"),
         ("privileged: true", "privileged is False in the container, and True in the files"),
-        ("scale: 2", "it has 1 containers, and the files ask for 2"),
+        ("scale: 2", "the files ask for 2 of its containers, and Docker has 1"),
     ],
 )
 def test_a_difference_is_named_without_its_values(tmp_path, keys, difference):
@@ -125,6 +125,25 @@ def test_named_volumes_and_those_of_the_image_are_copied_to_where_the_pod_finds_
         ("db-volumes", "db/cache"),
     ]
     assert plan.refusals == []
+
+
+@pytest.mark.parametrize("options", [{"type": "", "o": "", "device": ""}, {"size": "10G"}])
+def test_a_volume_whose_options_mount_nothing_is_copied(tmp_path, options):
+    mounts = [volume_mount(tmp_path, "shop_data", "/data")]
+    top = f"volumes: {{data: {{driver_opts: {options}}}}}"
+
+    plan = data_plan(tmp_path, "volumes: ['data:/data']", mounts, top=top, options=options)
+
+    assert [each.claim for each in plan.copies] == ["data"]
+
+
+def test_what_docker_and_compose_add_by_themselves_is_no_difference(tmp_path):
+    variables = ["PATH=/bin", "affinity:container==1", "https_proxy=http://proxy.example"]
+    running, found = read(
+        tmp_path, "working_dir: /app/", container(tmp_path, Env=variables, WorkingDir="/app")
+    )
+
+    assert find_differences(running, found.project, IMAGES, {}) == []
 
 
 def test_an_anonymous_volume_that_no_claim_would_keep_is_refused(tmp_path):
@@ -186,7 +205,9 @@ def test_the_first_pods_inherit_the_pin_of_an_image_from_a_registry():
     assert image_pins.inherits_from(own, [pin]).spec.images[0].digest == "sha256:" + "2" * 64
 
 
-RECORD = Record("db", "db", "db", Phase.MOVED, [OldContainer("1", "db-1", True, "always")], ["db", "wiki"])
+RECORD = Record(
+    "db", "db", "db", Phase.MOVED, [OldContainer("1", "db-1", True, "always", "", "")], ["db", "wiki"]
+)
 
 
 def test_records_outlast_the_command_and_keep_a_second_one_out(tmp_path, monkeypatch):
@@ -198,6 +219,16 @@ def test_records_outlast_the_command_and_keep_a_second_one_out(tmp_path, monkeyp
 
     with locked_records() as records:
         assert records.by_project == {"db": RECORD}
+
+
+def test_a_project_that_has_gone_back_is_no_longer_in_its_group(tmp_path, monkeypatch):
+    monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path))
+    with locked_records() as records:
+        records.save([RECORD, replace(RECORD, project="wiki")])
+
+        records.forget("wiki")
+
+        assert records.by_project == {"db": replace(RECORD, group=["db"])}
 
 
 def test_damaged_records_are_an_error_and_not_an_empty_list(tmp_path, monkeypatch):
