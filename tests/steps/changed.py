@@ -86,6 +86,7 @@ AREAS_OF: Mapping[str, str] = {
     ),
     "h9s/diagnosis": "properties sim controllers ingress web",
     "h9s/errors.py": "store api controllers",
+    "h9s/files/staging.py": "backups compose volume-moves twelve-stacks",
     "h9s/files": "properties store formats nodes machines",
     "h9s/gateway": "properties api access kubernetes web comparison fuzzing long-waits patroni",
     "h9s/gateway/web": "api web page-machines",

@@ -66,7 +66,7 @@ class StackVolumes:
     def require_no_partial_import(self, conversion: Conversion) -> None:
         """Raise RefusedError if the stack would start on a claim that an import has only begun to fill."""
         workloads = [each for each in conversion.objects if isinstance(each, Workload)]
-        mounted = {name for workload in workloads for name in _claims_of(workload)}
+        mounted = {name for workload in workloads for name in claims_of(workload)}
         for name, claim in sorted(self.claims.items()):
             source = claim.metadata.annotations.get(stack_volumes.IMPORTING)
             if source and (name in mounted or stack_of(claim) == self.stack.name):
@@ -212,11 +212,11 @@ def _group_around(
     group = {claim}
     users: list[Workload] = []
     waiting = list(workloads)
-    while joining := [each for each in waiting if _claims_of(each) & group]:
+    while joining := [each for each in waiting if claims_of(each) & group]:
         for workload in joining:
             waiting.remove(workload)
             users.append(workload)
-            group |= _claims_of(workload) & local
+            group |= claims_of(workload) & local
     return group, users
 
 
@@ -254,6 +254,7 @@ def _node_terms(spec: PodSpec) -> Any:
     return spec.affinity.node_affinity.required_during_scheduling_ignored_during_execution.node_selector_terms
 
 
-def _claims_of(workload: Workload) -> set[str]:
+def claims_of(workload: Workload) -> set[str]:
+    """Return the claims that a workload's pods mount, including the one for its unnamed volumes."""
     named = storage.claim_names(Pod(spec=workload.spec.template.spec))
     return {*named, workload.metadata.annotations.get(IMAGE_VOLUMES, "")} - {""}

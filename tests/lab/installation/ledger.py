@@ -15,6 +15,8 @@ from tests.waiting import expiring
 MARK = "ledger-"
 #: They write to PostgreSQL, to a host folder, and to an SMB share.
 HOSTS = ("wiki", "notes", "scans")
+#: The machines share their cores with this client, so it must leave them some time.
+_SECONDS_BETWEEN_WRITES = 0.5
 
 
 class Ledger:
@@ -63,8 +65,7 @@ class Ledger:
             entry = f"{MARK}{number}"
             if self._ask(host, "-d", entry, seconds=expiring(5))[0] == 200:
                 self._confirmed[host][entry] = time.monotonic()
-            # The machines share their cores with this client, so it must leave them some time.
-            if done.wait(0.5):
+            if done.wait(_SECONDS_BETWEEN_WRITES):
                 return
 
     def _ask(self, host, *options, seconds=None):

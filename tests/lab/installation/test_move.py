@@ -50,6 +50,9 @@ def test_an_installation_is_imported_and_outlives_its_old_machine(site, tmp_path
         assert site.run(CHECKSUMS) == files
         visitor.at = site.virtual_address
         check_nothing_runs_twice_after_a_reboot(site, visitor, ledger)
+        await_no_single_point_of_failure(site)
+        # The reboot has moved everything away, so without this the power cut would hit nothing.
+        site.run(f"howbectl volume move -n database db-data --node {site.machines[0]}")
         check_all_stacks_outlive(site.machines[0], site, visitor, ledger, discovered)
         check_all_stacks_outlive(site.proxy_machine(), site, visitor, ledger, discovered)
     assert_no_old_container_runs(site)

@@ -57,13 +57,13 @@ def find_groups(projects: Sequence[str], links: Sequence[Link]) -> list[list[str
 
 
 def in_order(
-    projects: Sequence[str], first: Collection[str], calls: Mapping[str, Collection[str]]
+    projects: Sequence[str], first: Sequence[str], calls: Mapping[str, Collection[str]]
 ) -> list[str]:
     """Return the projects, each after those that it calls, as far as they do not call each other.
 
-    Those in `first` come before all others.
+    Those in `first` come before all others, in their own order.
     """
-    ordered = [project for project in projects if project in first]
+    ordered = list(first)
     seen = set(ordered)
 
     def add(project: str) -> None:

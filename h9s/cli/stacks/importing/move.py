@@ -70,17 +70,18 @@ class Move:
     async def _move(self) -> list[DeployResult]:
         for plan in self.group.plans:
             await self.loader.load(plan.request.stack, plan.images)
-        # The helper pods stay until the stacks are deployed, so that the volumes need not be mounted again.
+        # The helper pods stay until the stacks are up. So the volumes need not be mounted again, and Docker
+        # has less to do during the pause.
         async with AsyncExitStack() as helpers:
             copiers = [] if self._was_deployed_earlier else await self._copy_while_running(helpers)
             paused_at = self.client.clock.monotonic()
             if not self._was_deployed_earlier:
                 await self._stop_and_copy_changes(copiers)
             results = [await self._deploy(plan) for plan in self.group.plans]
-        for plan in self.group.plans:
-            _say(f"{plan.request.stack.name}: waiting for its services")
-            await self._wait(plan, settle=False)
-        seconds = self.client.clock.monotonic() - paused_at
+            for plan in self.group.plans:
+                _say(f"{plan.request.stack.name}: waiting for its services")
+                await self._wait(plan, settle=False)
+            seconds = self.client.clock.monotonic() - paused_at
         # A service without a health check is up at once, and must also stay so for a moment.
         await gather_bounded(self._wait(plan, settle=True) for plan in self.group.plans)
         self.records.advance(self.group.names, Phase.MOVED)

@@ -159,7 +159,7 @@ async def make_plan(client: Client, engine: Engine, records: Mapping[str, Record
             "published ports answer at the addresses of all nodes, but no longer at 127.0.0.1, unless the"
             " files publish them there. A program of this machine that calls localhost needs another address"
         )
-    return Plan(found_groups, own_nodes[0], machine.moved, warnings)
+    return Plan(found_groups, own_nodes[0].metadata.name, machine.moved, warnings)
 
 
 def _publishes_ports(plan: ProjectPlan) -> bool:
@@ -275,7 +275,9 @@ class _Machine:
         calls = {name: [project_of[each.callee] for each in result.calls] for name, result in checked.items()}
         # Readers of labels come first, because the other stacks are converted for them.
         readers = [name for name, result in checked.items() if result.options.docker_socket]
-        order = groups.in_order([*dict.fromkeys([*checked, *self.plans])], readers, calls)
+        # Of the others, those with data take longest to start.
+        names = sorted(dict.fromkeys([*checked, *self.plans]), key=lambda name: not self._has_data(name))
+        order = groups.in_order(names, readers, calls)
         order = [name for name in order if name in self.plans]
 
         interrupted = {tuple(self._records[name].group) for name in order if name in self._records}
@@ -284,10 +286,14 @@ class _Machine:
         ]
         networks = {name: each.networks for name, each in self._projects.items() if name not in self._records}
         links = groups.find_links(networks, calls)
-        for names in groups.find_groups([name for name in order if name not in self._records], links):
-            own_links = [link for link in links if not link.projects.isdisjoint(names)]
-            found.append(self._group(names, own_links))
+        for members in groups.find_groups([name for name in order if name not in self._records], links):
+            own_links = [link for link in links if not link.projects.isdisjoint(members)]
+            found.append(self._group(members, own_links))
         return found
+
+    def _has_data(self, name: str) -> bool:
+        mounts = (mount for each in self._projects[name].containers for mount in each.mounts)
+        return any(mount.is_written for mount in mounts)
 
     def _group(self, names: Sequence[str], links: Sequence[groups.Link]) -> Group:
         group = Group([self.plans[name] for name in names])
@@ -346,8 +352,8 @@ def _record_problem(record: Record | None, project: DockerProject) -> list[str]:
     return []
 
 
-def _own_nodes(nodes: Sequence[Node]) -> list[str]:
-    """Return the names of the nodes that this machine is, and that can take pods. Raises CommandError."""
+def _own_nodes(nodes: Sequence[Node]) -> list[Node]:
+    """Return the nodes that this machine is, and that can take pods. Raises CommandError."""
     own = [node for node in nodes if _is_this_machine(node)]
     if not own:
         raise CommandError(
@@ -359,7 +365,7 @@ def _own_nodes(nodes: Sequence[Node]) -> list[str]:
     if not usable:
         name = own[0].metadata.name
         raise CommandError(f"this machine's node {name} takes no pods: see `howbectl why node/{name}`")
-    return sorted(node.metadata.name for node in usable)
+    return sorted(usable, key=lambda node: node.metadata.name)
 
 
 def _is_this_machine(node: Node) -> bool:

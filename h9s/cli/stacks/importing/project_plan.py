@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
+from h9s._pb.core_pb2 import Node
 from h9s._pb.docker_view_pb2 import StackOptions
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks.stack_volumes import IMPORTING
@@ -30,12 +31,14 @@ from h9s.concurrency.bounded import gather_bounded
 from h9s.concurrency.threads import in_thread
 from h9s.diagnosis.verdict import listed
 from h9s.errors import CommandError
+from h9s.placement import node_affinity
 from h9s.stacks.deploying.deploy import deploy
 from h9s.stacks.deploying.existing import read_claims
 from h9s.stacks.deploying.request import Caller, DeployRequest, DeployResult
+from h9s.stacks.deploying.volumes import claims_of
 from h9s.stacks.installation.search import Found
 from h9s.stacks.installation.survival import Survival
-from h9s.stacks.members import WORKLOAD_KINDS, Stack, read_members
+from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -130,11 +133,15 @@ class Planner:
     client: Client
     engine: Engine
     #: The nodes that this machine is. Only a cluster of `h9s up` has more than one.
-    nodes: Sequence[str]
+    nodes: Sequence[Node]
     containers: Sequence[Container]
     replication: Replication | None
     replace_volumes: bool
     timeout: float
+
+    @property
+    def _node_names(self) -> list[str]:
+        return [node.metadata.name for node in self.nodes]
 
     async def try_out(
         self, plan: ProjectPlan, stack: Stack, options: StackOptions, *, has_proxy: bool
@@ -147,7 +154,7 @@ class Planner:
             )
         await self._choose_images(plan, stack)
         options = copy.deepcopy(options)
-        options.preferred_node = self.nodes[0]
+        options.preferred_node = self._node_names[0]
         request = DeployRequest(
             stack,
             plan.project,
@@ -223,11 +230,23 @@ class Planner:
             objects = plan.conversion.objects
             await in_thread(add_new_folders, data, stack, folders, self.replication, objects, others)
         check_other_users(data, others)
+        self._require_runnable_here(plan)
         for name in data.claims.keys() & existing.keys():
             self._check_existing_claim(plan, existing[name])
         await in_thread(measure_copies, data)
         plan.refusals += dict.fromkeys(data.refusals)
         plan.warnings += dict.fromkeys(data.warnings)
+
+    def _require_runnable_here(self, plan: ProjectPlan) -> None:
+        """Compose ignores `deploy.placement`, which may keep a service away from its copies."""
+        for workload in plan.conversion.objects:
+            if not isinstance(workload, Workload) or claims_of(workload).isdisjoint(plan.data.claims):
+                continue
+            if not node_affinity.matches(workload.spec.template.spec, self.nodes[0]):
+                raise CommandError(
+                    f"the data of service {service_of(workload)} begins on node {self._node_names[0]}, where its"
+                    " `deploy.placement` or `platform` does not let it run: change that, or label the node"
+                )
 
     def _tied_folders(self, result: DeployResult) -> list[str]:
         """Return the host folders that would keep services on this machine."""
@@ -236,10 +255,10 @@ class Planner:
             claim = step.message
             if isinstance(claim, PersistentVolumeClaim) and host_folders.is_tie(claim):
                 folder, node = host_folders.folder_of(claim), host_folders.node_of(claim)
-                if node and node not in self.nodes:
+                if node and node not in self._node_names:
                     raise CommandError(
                         f"its services would use the folder {folder} of node {node}, and not that of this"
-                        f" machine: add the constraint `node.hostname == {self.nodes[0]}` in deploy.placement"
+                        f" machine: add the constraint `node.hostname == {self._node_names[0]}` in deploy.placement"
                     )
                 folders.append(folder)
         return folders

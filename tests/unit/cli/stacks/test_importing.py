@@ -202,7 +202,8 @@ def test_the_first_pods_inherit_the_pin_of_an_image_from_a_registry():
 
     own = image_pins.new_pin(first)
     assert own.metadata.labels[image_pins.WORKLOAD_LABEL] == pin.metadata.labels[image_pins.WORKLOAD_LABEL]
-    assert image_pins.inherits_from(own, [pin]).spec.images[0].digest == "sha256:" + "2" * 64
+    assert image_pins.inherits_from(own, [pin]) is pin
+    assert pin.spec.images[0].digest == "sha256:" + "2" * 64
 
 
 RECORD = Record(
