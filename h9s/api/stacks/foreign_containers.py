@@ -28,7 +28,7 @@ from h9s.api.volumes import host_folders
 CONDITION = "h9s.io/ForeignContainers"
 #: On a node: its Docker's containers outside of h9s that belong to Compose or mount host folders, as JSON.
 ANNOTATION = "h9s.io/foreign-containers"
-#: On a Docker container outside of h9s: `true` if it is meant to run beside stacks, and to share their folders.
+#: On a Docker container outside of h9s: `true` if it is meant to run beside stacks and share their folders.
 INTENDED_LABEL = "h9s.io/beside-stacks"
 
 #: Many components watch the nodes, so the annotation leaves out what does not fit into this many bytes.

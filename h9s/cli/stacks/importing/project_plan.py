@@ -244,8 +244,8 @@ class Planner:
                 continue
             if not node_affinity.matches(workload.spec.template.spec, self.nodes[0]):
                 raise CommandError(
-                    f"the data of service {service_of(workload)} begins on node {self._node_names[0]}, where its"
-                    " `deploy.placement` or `platform` does not let it run: change that, or label the node"
+                    f"the data of service {service_of(workload)} begins on node {self._node_names[0]}, where"
+                    " its `deploy.placement` or `platform` does not let it run: change that"
                 )
 
     def _tied_folders(self, result: DeployResult) -> list[str]:
@@ -258,7 +258,7 @@ class Planner:
                 if node and node not in self._node_names:
                     raise CommandError(
                         f"its services would use the folder {folder} of node {node}, and not that of this"
-                        f" machine: add the constraint `node.hostname == {self._node_names[0]}` in deploy.placement"
+                        f" machine: add `node.hostname == {self._node_names[0]}` to their constraints"
                     )
                 folders.append(folder)
         return folders
