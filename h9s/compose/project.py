@@ -105,6 +105,8 @@ class Project:
     lacking: frozenset[str] = frozenset()
     #: All variables that the files use and that are not set, including those with a default.
     missed: frozenset[str] = frozenset()
+    #: The `network_mode` of each service as it is written. `model` has it in the terms of the project.
+    network_modes: dict[str, str] = field(default_factory=dict)
     #: The fingerprints of large read-only folders, so that each is read once however often the project is
     #: converted.
     fingerprints: dict[tuple[Path, tuple[Path, ...]], str] = field(default_factory=dict, compare=False)

@@ -22,7 +22,10 @@ from h9s.compose.files import SOURCE
 from h9s.compose.project import FromVariable, Model
 from h9s.syntax import names
 
-PASSWORD_LABELS = re.compile(r"traefik\..*auth.*\.users|caddy.*\.basic_?auth(_[0-9]+)?\..+", re.IGNORECASE)
+_TRAEFIK_PASSWORDS = re.compile(r"traefik\..*auth.*\.users", re.IGNORECASE)
+PASSWORD_LABELS = re.compile(
+    rf"{_TRAEFIK_PASSWORDS.pattern}|caddy.*\.basic_?auth(_[0-9]+)?\..+", re.IGNORECASE
+)
 _ENCRYPTED = (
     "it gets text that sops has encrypted, which only a sync can decrypt: deploy it with `howbectl sync`, or "
     "decrypt the file first"
@@ -35,7 +38,13 @@ def label_value(name: str) -> str:
     return object_name(name) if names.label_value_problem(name) else name
 
 
-def metadata_of(keys: Keys, key: str = "labels", *, is_described: bool = False) -> Model:
+def metadata_of(
+    keys: Keys,
+    key: str = "labels",
+    *,
+    is_described: bool = False,
+    passwords: re.Pattern[str] = PASSWORD_LABELS,
+) -> Model:
     """Return Docker's labels as labels and, where a label cannot hold the value, as annotations.
 
     A name that suits neither is left out, with a warning. There is no warning if `is_described`: programs
@@ -44,7 +53,7 @@ def metadata_of(keys: Keys, key: str = "labels", *, is_described: bool = False) 
     metadata: Model = {"labels": {}, "annotations": {}}
     given = keys.take(key, {})
     for name, value in given.items():
-        if PASSWORD_LABELS.fullmatch(name):
+        if passwords.fullmatch(name):
             # Password hashes go only into a Secret, because whoever may see pods sees their annotations.
             continue
         if names.label_key_problem(name):
@@ -197,7 +206,9 @@ class Service:
 
     def metadata_of(self, keys: Keys) -> Model:
         """Return the labels of the service, or of its `deploy`."""
-        return metadata_of(keys, is_described=self.stack.routing.is_viewed)
+        # The pods of an earlier release have Caddy's passwords already, and would be replaced without them.
+        passwords = PASSWORD_LABELS if self.is_like_docker else _TRAEFIK_PASSWORDS
+        return metadata_of(keys, is_described=self.stack.routing.is_viewed, passwords=passwords)
 
     def hides(self, text: object) -> bool:
         """Return whether the service must get this text from a Secret, because it has a variable's value."""

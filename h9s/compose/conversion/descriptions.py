@@ -85,7 +85,8 @@ def outlast_proxies(service: Service) -> None:
     # A pod that must be the only writer of its data, or has ports on its machine, must end before the new
     # one starts.
     blocks_successor = service.writes_alone or service.container.get("ports") or "hostNetwork" in service.pod
-    is_proxy = service.name in (*routing.proxy_services, *routing.caddy_services)
+    is_caddy = service.name in routing.caddy_services and service.is_like_docker
+    is_proxy = service.name in routing.proxy_services or is_caddy
     seconds = _proxy_lag_seconds(service)
     if is_proxy or blocks_successor or not seconds:
         return
@@ -101,7 +102,9 @@ def outlast_proxies(service: Service) -> None:
 
 def _proxy_lag_seconds(service: Service) -> int:
     """Return how long the service's proxies can take to notice that a pod ends, or 0 if it has none."""
-    lags = [_CADDY_LAG_SECONDS if has_caddy_labels(service.keys.peek_all()) else 0]
+    lags = [0]
+    if has_caddy_labels(service.keys.peek_all()) and service.is_like_docker:
+        lags.append(_CADDY_LAG_SECONDS)
     if service.is_proxied:
         # Traefik learns of labels under `deploy` by polling, which takes longer.
         is_polled = any(map(docker_view.is_for_traefik, service.deploy.peek("labels") or ()))

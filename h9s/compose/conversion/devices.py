@@ -21,7 +21,8 @@ def require_own_devices(service: Service) -> None:
         elif not is_inside(path, "/dev") and "constraints" not in service.deploy.section("placement"):
             text = "h9s does not know which machines have it: choose the machine in deploy.placement"
             service.keys.note("devices", text, about=source)
-    require_devices(service, needed)
+    if service.is_like_docker:
+        require_devices(service, needed)
 
 
 def _sources(service: Service) -> Iterator[str]:

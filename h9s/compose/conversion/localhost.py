@@ -9,7 +9,7 @@
    the host may use all these ports, so their pods prefer one machine.
 
 Only services with one pod take part. Services whose placement constraints differ are left where those put
-them.
+them. So are services that keep the pods of an earlier release, whose machine the others only prefer.
 """
 
 from __future__ import annotations
@@ -31,14 +31,18 @@ _TOGETHER = (
     "these services run on one machine, so that they can meet at 127.0.0.1. If they have volumes on different"
     " machines, use `howbectl volume move --node`, or give them different placement constraints"
 )
+_NOT_YET_TOGETHER = (
+    "it keeps the pods of an earlier release, and so is not held on one machine with the services that it"
+    " meets at 127.0.0.1. Its next change brings that"
+)
 _ONLY_ON_ITS_MACHINE = (
     "open only on the pod's machine, which may not be the one that it ran on before. A program of the host or"
     " another stack may then no longer find it: choose the machine in deploy.placement"
 )
 
 
-def keep_together(services: Sequence[Service]) -> list[Service]:
-    """Place the services that can meet on their machine, and return the localhost group.
+def keep_together(services: Sequence[Service]) -> None:
+    """Place the services that can meet on their machine.
 
     Call this when services that share a network have joined their pods.
     """
@@ -49,15 +53,18 @@ def keep_together(services: Sequence[Service]) -> list[Service]:
     meeting = [one for one in single if any(_meet(one, other) for other in single if other is not one)]
     if not meeting:
         _prefer_one_machine([each for each in single if _loopback_ports(each)])
-        return []
+        return
     if len({_constraints(each) for each in meeting} - {frozenset()}) > 1:
         for service in meeting:
             text = "services with different constraints are not kept on one machine, to meet at 127.0.0.1"
             service.keys.note("deploy", text)
-        return []
+        return
     group = _with_sharers_of_volumes(meeting, services)
-    _require_one_machine(group)
-    return group
+    _require_one_machine([each for each in group if each.is_like_docker])
+    if spared := [each for each in meeting if not each.is_like_docker]:
+        _prefer_one_machine(meeting)
+        for service in spared:
+            service.stack.top.section("services").note(service.name, _NOT_YET_TOGETHER)
 
 
 # -- who meets whom
@@ -149,7 +156,7 @@ def _data_of(service: Service) -> set[str]:
 def _prefer_one_machine(services: Sequence[Service]) -> None:
     for service in services:
         others = sorted(label_value(each.name) for each in services if each is not service)
-        if not others:
+        if not others or not service.is_like_docker:
             continue
         term = on_machine_of(service.stack.selector())
         term["labelSelector"]["matchExpressions"] = [

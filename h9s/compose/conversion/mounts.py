@@ -161,6 +161,9 @@ def _propagation(service: Service, options: Keys, *, is_local: bool) -> str:
         return "HostToContainer"
     if written not in ("shared", "rshared"):
         return ""
+    if not service.is_like_docker:
+        options.lose("propagation", "ignored until the service changes: it keeps an earlier release's pods")
+        return ""
     security = service.container["securityContext"]
     if is_local:
         options.lose("propagation", "ignored: the service gets a copy of the folder; use its absolute path")

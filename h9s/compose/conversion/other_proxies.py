@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from h9s._pb.docker_view_pb2 import FindProxiesResponse
 from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.hosts import HOST_KEY
+from h9s.compose.conversion.networks import is_shared
 from h9s.compose.conversion.programs import has_caddy_labels, program_of, variables_of, words_of
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
 from h9s.compose.project import Model, Project
@@ -51,6 +52,16 @@ def _note_caddy_settings(service: Service, model: Model) -> None:
             "the controller looks for Caddy's servers in a subnet that pods do not have: run one service in"
             " the mode standalone",
         )
+    for network in model.get("networks", ()):
+        if not is_shared(service.stack, network) and not service.stack.entry("networks", network).peek(
+            "internal"
+        ):
+            service.keys.note(
+                "",
+                "other stacks cannot join this network while it has pods of an earlier release: to replace"
+                " them, name it in --share-networks",
+                about=network,
+            )
     has_socket = service.name in service.stack.routing.readers
     if not has_socket and not _setting(model, "CADDY_INGRESS_NETWORKS", "--ingress-networks"):
         service.keys.lose(

@@ -36,7 +36,8 @@ def mark_proxies(services: Mapping[str, Service]) -> None:
         # A service "is proxied" if it has labels for a Traefik that runs.
         host.is_proxied |= service.is_proxied
         has_web_ports = any(each.get("published") in ("80", "443") for each in host.keys.peek("ports") or ())
-        is_known_proxy = name in (*routing.proxy_services, *routing.caddy_services)
+        is_caddy = name in routing.caddy_services and service.is_like_docker
+        is_known_proxy = name in routing.proxy_services or is_caddy
         host.has_proxy_ports |= is_known_proxy or (name in routing.readers and has_web_ports)
         host.has_traefik |= name in routing.proxy_services
         if host.keys.peek("network_mode") == "host" and routing.proxy_services == [name]:

@@ -58,7 +58,7 @@ class Routing:
         ]
 
 
-def choose_routing(project: Project, surroundings: FindProxiesResponse) -> Routing:
+def choose_routing(project: Project, surroundings: FindProxiesResponse, spared: Sequence[str]) -> Routing:
     """Decide who routes by the project's labels.
 
     Raises InvalidError for options that contradict each other or the project.
@@ -88,8 +88,10 @@ def choose_routing(project: Project, surroundings: FindProxiesResponse) -> Routi
     # Labels for Caddy are described even before it runs, so that the order of the deploys does not matter.
     has_other_readers = surroundings.has_readers or any(map(has_caddy_labels, project.services.values()))
     is_viewed = by_proxy or bool(readers or caddies) or (has_other_readers and not surroundings.confined)
-    proxies = [*(own.names if own_runs else []), *caddies]
-    shared = _shared_networks(project, items(options.shared_networks), proxies)
+    shared = _shared_networks(project, items(options.shared_networks), own.names if own_runs else [])
+    # Sharing a network changes the labels of its pods, which the `spared` services must keep.
+    with_spared = {network for name in spared for network in project.services[name].get("networks", ())}
+    shared |= _shared_networks(project, (), caddies) - with_spared
     return Routing(options, own, readers, by_proxy, surroundings.proxies, is_viewed, shared, caddies)
 
 

@@ -23,7 +23,7 @@ from h9s.compose.conversion import localhost, volumes, workloads
 from h9s.compose.conversion.borrowed_volumes import BorrowedVolumes
 from h9s.compose.conversion.builds import build_of
 from h9s.compose.conversion.container import convert_container
-from h9s.compose.conversion.context import Service, Stack
+from h9s.compose.conversion.context import Service, Stack, label_value
 from h9s.compose.conversion.descriptions import add_description, outlast_proxies
 from h9s.compose.conversion.devices import require_own_devices
 from h9s.compose.conversion.docker_view_mounts import add_grant, note_socket_folder, note_unread_labels
@@ -43,6 +43,7 @@ from h9s.compose.conversion.proxies import add_record, mark_proxies, note_routin
 from h9s.compose.conversion.routing import choose_routing
 from h9s.compose.conversion.shared_network import host_of, join_pods
 from h9s.compose.conversion.socket_proxies import note_socket_proxies
+from h9s.compose.conversion.spared import without_new_keys
 from h9s.compose.conversion.traefik.host_labels import route_by_proxy
 from h9s.compose.conversion.traefik.ingresses import add_ingresses
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
@@ -106,7 +107,9 @@ def convert(
     `images` maps a service to the image that runs in place of the one in the file.
     """
     deployed = deployed or Deployed()
-    routing = choose_routing(project, deployed.surroundings)
+    project = without_new_keys(project, deployed.spared_services)
+    spared = [name for name in project.services if label_value(name) in deployed.spared_services]
+    routing = choose_routing(project, deployed.surroundings, spared)
     top = Keys(project.model, (), project.places)
     context = Stack(
         stack,
@@ -159,9 +162,9 @@ def convert(
     services = join_pods(services, tasks)
     for service in services.values():
         require_own_devices(service)
-    # The localhost group includes all that shares volumes with it, and is on one machine already.
-    grouped = {each.name for each in localhost.keep_together(list(services.values()))}
-    volumes.keep_together([each for name, each in services.items() if name not in grouped])
+    volumes.keep_together(list(services.values()))
+    # The localhost group includes all that shares volumes with it, so its affinity replaces that of volumes.
+    localhost.keep_together(list(services.values()))
     volumes.keep_writers_apart(list(services.values()))
     for name, service in services.items():
         prefer_node(service)

@@ -169,6 +169,7 @@ def _project(
     if not services:
         hint = f" without --profile: there are {', '.join(sorted(known))}" if inactive else ""
         raise loader.places.error((), f"there is no service{hint}")
+    network_modes = {key: each["network_mode"] for key, each in services.items() if "network_mode" in each}
     order = references.resolve(model, inactive, loader.places)
     name_in_file = model.pop("name", "")
     written = name_in_file or default
@@ -195,6 +196,7 @@ def _project(
         is_named=bool(name or name_in_file),
         compose_names=frozenset({compose_name}),
         lacking=lacking,
+        network_modes=network_modes,
     )
 
 

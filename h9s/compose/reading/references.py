@@ -10,6 +10,8 @@ from h9s.compose.project import MAX_PROBLEMS, Model, Places, refuse
 from h9s.syntax.suggestions import suggestion
 
 _SOCKET = "/var/run/docker.sock"
+#: The mount that `use_api_socket` stands for.
+API_SOCKET_MOUNT = {"type": "bind", "source": _SOCKET, "target": _SOCKET}
 _NETWORK_MODES = ("", "host", "none", "bridge", "default")
 
 
@@ -87,7 +89,7 @@ def _add_implied(service: Model, model: Model) -> None:
     if "default" in service.get("networks", ()):
         model["networks"].setdefault("default", {})
     if service.get("use_api_socket") and all(it["target"] != _SOCKET for it in service.get("volumes", ())):
-        service.setdefault("volumes", []).append({"type": "bind", "source": _SOCKET, "target": _SOCKET})
+        service.setdefault("volumes", []).append(dict(API_SOCKET_MOUNT))
 
 
 def _volumes_from_services(service: Model) -> list[str]:

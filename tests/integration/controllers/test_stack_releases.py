@@ -6,7 +6,7 @@ import pytest
 
 from h9s._pb.config_pb2 import Secret
 from h9s.api.manifests.codec import load_manifests
-from h9s.api.stacks.stack_labels import is_like_docker
+from h9s.api.stacks.stack_labels import LOCALHOST_GROUP, is_like_docker
 from h9s.api.workloads import pods
 from h9s.apiserver.secret_encryption import SecretKey, save_keys
 from h9s.stacks.members import Workload, service_of
@@ -99,6 +99,57 @@ async def test_services_of_the_last_release_whose_unnamed_volumes_end_with_their
 
     await site.run("stack rollback shop")
     assert await site.templates() == templates
+
+
+#: Has what this release converts differently. Only `hub` and `guest` lose nothing with their pods.
+CONVERTED_DIFFERENTLY = """\
+x-swarm: &swarm {image: "a:1", deploy: {replicas: 1}}
+services:
+  hub: {image: "a:1", network_mode: host, volumes: ["one:/one", "two:/two"]}
+  db: {<<: *swarm, ports: ["127.0.0.1:5432:5432"]}
+  seed: {image: "a:1", restart: "no", volumes: ["one:/one"]}
+  flash: {image: "a:1", restart: "no", devices: [/dev/ttyUSB0]}
+  site: {<<: *swarm, labels: {caddy: a.test, caddy.basic_auth.ann: hash}}
+  caddy:
+    <<: *swarm
+    image: caddy-docker-proxy:1
+    ports: [{target: 80, published: 8080, mode: host}]
+    volumes: ["/var/run/docker.sock:/var/run/docker.sock"]
+  disks: {<<: *swarm, volumes: ["/run/disks:/disks:rshared"]}
+  steps: {<<: *swarm, pre_start: [{command: migrate}], use_api_socket: true}
+  vpn: {<<: *swarm, container_name: tunnel, hostname: vpn.example.com, init: true}
+  guest: {image: "a:1", network_mode: "container:tunnel"}
+  outside: {<<: *swarm, network_mode: proxy}
+volumes: {one: , two: }
+"""
+
+
+async def test_spared_services_get_the_very_templates_of_the_last_release(site):
+    options = "-d --docker-socket cluster"
+    site.write(CONVERTED_DIFFERENTLY)
+    await site.deploy(options, released=True)
+    released = await site.templates()
+    said = await site.deploy(options)
+    first = await site.templates()
+    assert changed(released, first) == ["guest", "hub"]
+    assert "services.steps.pre_start has no effect yet" in said
+    assert "is not held on one machine" in said
+    assert "name it in --share-networks" in said
+
+    newer = CONVERTED_DIFFERENTLY.replace(':1"', ':2"').replace("proxy:1", "proxy:2")
+    site.write(newer.replace(", use_api_socket: true", ""))
+    await site.deploy(f"{options} --prune")
+    after = await site.templates()
+    assert like_docker(after) == sorted(after)
+    assert LOCALHOST_GROUP in after["db"][1].metadata.labels
+
+    await site.run("stack rollback -d shop")
+    restored = await site.templates()
+    # A task gets a new Job, whose uid is in the labels of its template.
+    for name in ("seed", "flash"):
+        (_, now), (_, before) = restored.pop(name), first.pop(name)
+        assert (now.spec, now.metadata.annotations) == (before.spec, before.metadata.annotations)
+    assert {name: it[1] for name, it in restored.items()} == {name: it[1] for name, it in first.items()}
 
 
 async def test_a_deploy_of_the_last_release_is_a_gap_that_is_not_written_back(site):
