@@ -145,8 +145,10 @@ async def test_a_fresh_clone_runs_after_the_steps_that_the_check_lists(project, 
     (tmp_path / "data").mkdir()
     (tmp_path / "data/text").write_text("given\n")
     keys = "volumes: [./acme.json:/acme.json, old_data:/old], secrets: [db_pw], configs: [my.conf]"
+    # To the check, an image that may never be pulled is a lost function.
+    sleeps = SLEEPS.replace("pull_policy: never, ", "")
     (file := tmp_path / "compose.yaml").write_text(
-        f"name: {project.name}\nservices: {{app: {{image: {BUSYBOX}, {SLEEPS}, {keys}}}}}\n"
+        f"name: {project.name}\nservices: {{app: {{image: {BUSYBOX}, {sleeps}, {keys}}}}}\n"
         "volumes: {old_data: {external: true}}\n"
         "secrets: {db_pw: {external: true}}\n"
         "configs: {my.conf: {external: true}}\n"
