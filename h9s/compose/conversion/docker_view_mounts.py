@@ -22,7 +22,7 @@ _LABEL_READERS = re.compile(r"traefik|prometheus|vmagent|victoria-metrics|uptime
 #: Programs that are there to read labels, but may ask for more, such as statistics.
 _DASHBOARDS = re.compile(r"glance|homepage|flame|autokuma|tinyauth")
 #: Programs that start containers of their own, for which any Docker will do.
-_RUNNERS = re.compile(r"(.*[-_])?runner(-docker)?|woodpecker-agent|jenkins|wings|all-in-one")
+_RUNNERS = re.compile(r"(.*[-_])?runner(-docker)?|woodpecker-agent|jenkins|wings")
 #: Programs that collect the logs or statistics of containers, and do so on each machine.
 _COLLECTORS = re.compile(
     r"cadvisor|netdata|beszel-agent|telegraf|glances|alloy|vector|(file|metric)beat|fluent-bit|crowdsec"
@@ -40,6 +40,10 @@ _REPLACEMENTS = {
     r"ofelia|swarm-cronjob": "a CronJob runs tasks on a schedule",
     r"sablier": "`howbectl scale` stops and starts services",
     r"docker-volume-backup": "`howbectl backup` saves volumes",
+    r"all-in-one": (
+        "Nextcloud AIO starts only in a container with Docker's name for it: leave it with Docker, or use the"
+        " image nextcloud"
+    ),
     r"nginx-proxy|docker-gen|acme-companion|.*nginx-proxy-companion": (
         "it finds no VIRTUAL_HOST with either socket: x-h9s-host gives a service a route and a certificate"
     ),

@@ -17,6 +17,7 @@ from h9s.api.stacks.stack_names import OWN_NETWORK, SHARED_NETWORK, object_name
 from h9s.api.workloads.container_extras import host_name
 from h9s.compose.conversion import extras
 from h9s.compose.conversion.context import Service, Stack
+from h9s.compose.conversion.docker_ranges import note_docker_ranges
 from h9s.compose.conversion.extras import checked
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.own_names import convert_own_names
@@ -59,6 +60,7 @@ def convert_networking(services: Sequence[Service]) -> None:
     for service in services:
         convert_own_names(service)
         _resolver(service)
+        note_docker_ranges(service)
         mode = service.keys.peek("network_mode")
         service.keys.accept("network_mode", "host", "none", "bridge", "default")
         if mode == "host":

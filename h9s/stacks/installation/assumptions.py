@@ -8,6 +8,7 @@ A *prerequisite* is something that Docker has and a new cluster lacks, so the us
 A *doubt* is something that may not work on several machines, although the files alone cannot tell:
 
 - an address in the range of Docker's networks;
+- the published port 22, at which most machines run their SSH server;
 - a published port of a protocol that discovers devices by broadcast;
 - a Traefik whose configuration is not in the project.
 """
@@ -21,6 +22,8 @@ from collections.abc import Iterator, Sequence
 
 from h9s.api.stacks.stack_names import object_name
 from h9s.compose import Folder, Project, builds
+from h9s.compose.conversion.docker_ranges import admitted_docker_ranges
+from h9s.compose.conversion.programs import variables_of
 from h9s.compose.conversion.traefik.labels import labels_of
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy
 from h9s.compose.files import shown
@@ -75,6 +78,8 @@ def _doubts_about_service(name: str, service: Model, proxy: Proxy) -> Iterator[s
         yield (
             f"if {', '.join(addresses)} means Docker's networks, name the range of pods or a service instead"
         )
+    if any(port.get("published") == "22" for port in service.get("ports", ())):
+        yield "port 22 reaches it only on machines whose own SSH server listens at another port"
     if _publishes_discovery_port(service) and service.get("network_mode") != "host":
         yield "published ports get no broadcasts: for discovery in your network, use network_mode: host"
     if is_proxy and not proxy.providers:
@@ -83,9 +88,11 @@ def _doubts_about_service(name: str, service: Model, proxy: Proxy) -> Iterator[s
 
 def _settings(service: Model) -> list[object]:
     """Return the values of a service's variables, the words of its command, and its Traefik labels."""
-    variables = service.get("file_variables", {}) | service.get("environment", {})
+    # The conversion has reported these as lost functions.
+    reported = admitted_docker_ranges(service)
+    values = [value for name, value in variables_of(service).items() if name not in reported]
     command = service.get("command") or ()
-    return [*variables.values(), *command, *labels_of(service).values()]
+    return [*values, *command, *labels_of(service).values()]
 
 
 def _docker_addresses(settings: Sequence[object]) -> list[str]:

@@ -142,6 +142,7 @@ def test_what_only_docker_has_is_listed_before_the_deploy():
     ("line", "note"),
     [
         ("environment: [TRUSTED=172.16.0.0/12]", "if 172.16.0.0/12 means Docker's networks"),
+        ("ports: ['22:2222']", "port 22 reaches it only on machines whose own SSH server"),
         ("environment: ['TRUSTED=10.0.0.0/8,172.16.0.0/12']", ""),
         ("ports: ['7359:7359/udp']", "no broadcasts"),
     ],

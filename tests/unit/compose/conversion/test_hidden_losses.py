@@ -274,3 +274,36 @@ def test_work_that_docker_or_another_program_did_for_a_service_is_lost(line, adv
 )
 def test_what_a_service_does_not_depend_on_is_no_loss(line):
     assert not Converted(web(line)).losses
+
+
+@pytest.mark.parametrize(
+    ("variable", "is_lost"),
+    [
+        ("APP_TRUSTED_PROXIES=172.16.0.0/12", True),
+        ("TRUSTED_PROXIES=172.18.0.2", True),
+        ("PROXY_ALLOWED_IPS_REGEX=172.*", True),
+        ("LOCAL_NETWORK=172.16.0.0/12,192.168.1.0/24", True),
+        ("FIREWALL_OUTBOUND_SUBNETS=172.20.0.0/16", True),
+        ("TRUSTED_PROXIES=172.16.0.0/12,10.244.0.0/16", False),
+        ("TRUSTED_PROXIES=10.0.0.0/8 172.16.0.0/12", False),
+        ("TRUSTED_PROXIES=172.64.0.0/13", False),
+        ("LAN_NETWORK=172.16.1.0/24", False),
+        ("PRINTER=172.20.0.9", False),
+    ],
+)
+def test_a_variable_that_lets_in_only_dockers_addresses_is_a_loss(variable, is_lost):
+    losses = Converted(stack(app=f"image: a, environment: ['{variable}']")).losses
+    assert ["add the ranges of pods" in each for each in losses] == ([True] if is_lost else [])
+
+
+def test_nextcloud_aio_is_lost_since_it_looks_for_its_own_container():
+    (loss,) = Converted(stack(aio=f"image: nextcloud/all-in-one, {SOCKET}")).losses
+    assert "leave it with Docker" in loss
+
+
+@pytest.mark.parametrize(("subnets", "warnings"), [("192.168.1.0/24", 1), ("10.244.0.0/16,10.96.0.0/16", 0)])
+def test_a_vpn_client_is_told_to_let_the_cluster_through(subnets, warnings):
+    keys = f"image: qmcgaw/gluetun, environment: ['FIREWALL_OUTBOUND_SUBNETS={subnets}']"
+    found = Converted(stack(vpn=keys))
+    assert not found.losses
+    assert sum("the firewall of this VPN client" in each for each in found.warnings) == warnings
