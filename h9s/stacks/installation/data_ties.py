@@ -9,6 +9,8 @@ be done about such a path depends on what it is, and on who else mounts it:
    above it. They no longer see its files then.
 4. Stacks that work on the same files stay with them, because two stacks cannot share a volume. So does a
    stack that looks on.
+5. A folder also stays if its stack only reads it to follow what others write there, such as their logs, or to
+   back it up or measure it. A volume would hold a copy that never changes.
 
 Volumes are replicated if the cluster's default storage is, and a network share is on no machine of the
 cluster. The only I/O here is to look what a path is, if this machine has it.
@@ -47,6 +49,9 @@ _OTHER_ONLOOKERS = re.compile(
     r"code-?server|vscode|editor|file-?browser|filestash|cloudcmd|dockge|portainer|komodo|arcane|dockhand"
     r"|monitor|glances|netdata|exporter|cadvisor|telegraf|beszel|dashdot|homepage|diskover|clamav"
 )
+_DISK_MONITORS = re.compile(r"glances|dashdot|beszel|diskover|netdata|node-exporter")
+#: What the path of a folder with a program's own settings mostly contains.
+_OWN_SETTINGS = re.compile(r"conf|/etc/|secret|ssh|script")
 _FILE_NAMES = re.compile(
     r"Caddyfile|Corefile|\.env|\.?htpasswd|id_(rsa|ed25519)|.*\.(sh|js|pub|cer|ico|png|svg)"
 )
@@ -88,6 +93,12 @@ class _Mount:
     def looks_on(self) -> bool:
         """Whether it is a program that mounts the files of others without being a part of their work."""
         return self.is_backup or bool(_OTHER_ONLOOKERS.search(self._names))
+
+    @property
+    def is_for_observing(self) -> bool:
+        """Whether the path is mounted only to be backed up or measured."""
+        is_observer = self.is_backup or bool(_DISK_MONITORS.search(self._names))
+        return is_observer and not _OWN_SETTINGS.search(self.path)
 
     @property
     def works_on_files(self) -> bool:
@@ -206,10 +217,12 @@ def _can_travel(mount: _Mount, all_mounts: _Mounts) -> bool:
     """Return whether a single file can be copied. If not, record why."""
     writers = [each for each in all_mounts.inside(mount.path) if each.is_written]
     if any(each.candidate is mount.candidate for each in writers):
+        name = PurePosixPath(mount.path).name
         mount.candidate.tie(
             mount.key,
             f"it may write to the file {mount.path}, and a single file cannot be moved",
-            "add :ro if it only reads it, or else mount its folder, or a file in the project",
+            f"if it writes to it, put the file into the project and mount it as ./{name}, which becomes a"
+            " volume. If it only reads it, add :ro",
         )
         return False
     if files.disk().exists(mount.path) and files.disk().status(mount.path).st_size > files.MAX_BYTES:
@@ -226,24 +239,32 @@ def _can_travel(mount: _Mount, all_mounts: _Mounts) -> bool:
 def _judge_folder(mount: _Mount, all_mounts: _Mounts, file_systems: Mapping[str, str]) -> None:
     candidate, folder = mount.candidate, mount.path
     sharing = {each.stack for each in all_mounts.inside(folder)} - {mount.stack}
+    is_written = any(each.is_written for each in all_mounts.inside(folder))
+    writers_above = {each.stack for each in all_mounts.above(folder) if each.works_on_files} - {mount.stack}
     if mount.looks_on and (seen := (sharing | all_mounts.projects_in(folder)) - {mount.stack}):
         advice = _BACKUPS_TAKE_OVER if mount.is_backup else "use it only for files that stay on this machine"
         candidate.tie(mount.key, f"it mounts {folder}, which has the files of {_stacks(seen)}", advice)
     elif sharing:
         cause = f"it shares {folder} with {_stacks(sharing)}, and a volume belongs to one stack"
         candidate.tie(mount.key, cause, f"make them one stack, or {_USE_A_SHARE}")
+    elif not is_written and writers_above:
+        cause = f"it reads {folder}, which {_stacks(writers_above)} may change"
+        candidate.tie(mount.key, cause, f"make them one stack, or {_USE_A_SHARE}")
+    elif not is_written and mount.is_for_observing:
+        cause = f"it backs up or measures {folder}, which is on one machine"
+        candidate.tie(mount.key, cause, f"use it only for this machine, or {_USE_A_SHARE}")
     elif _has_other_file_systems(mount, file_systems):
         cause = f"other file systems are mounted in {folder}, so it cannot be moved"
         candidate.tie(mount.key, cause, "mount only the folders that it needs")
     else:
-        _judge_adoption(mount, all_mounts)
+        _judge_adoption(mount, all_mounts, is_written=is_written)
 
 
 def _has_other_file_systems(mount: _Mount, file_systems: Mapping[str, str]) -> bool:
     return mount.path in _MOUNT_ROOTS or any(point.startswith(f"{mount.path}/") for point in file_systems)
 
 
-def _judge_adoption(mount: _Mount, all_mounts: _Mounts) -> None:
+def _judge_adoption(mount: _Mount, all_mounts: _Mounts, *, is_written: bool) -> None:
     """Judge a folder of which no other stack mounts a part, by asking what `volume move` asks."""
     candidate, folder = mount.candidate, mount.path
     above = [each for each in all_mounts.above(folder) if each.candidate is not candidate]
@@ -256,7 +277,6 @@ def _judge_adoption(mount: _Mount, all_mounts: _Mounts) -> None:
         candidate.tie(mount.key, cause, f"use a named volume, or {_USE_A_SHARE}")
         return
     backups = {each.stack for each in above if each.is_backup}
-    is_written = any(each.is_written for each in all_mounts.inside(folder))
     move = _move(mount, adoption.stacks_to_name, backups, is_written=is_written)
     if working := [each for each in above if not each.looks_on and not each.is_of_system]:
         others = _stacks(each.stack for each in working)

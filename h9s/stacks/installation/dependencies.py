@@ -10,6 +10,7 @@ The two differ. A proxy *calls* the stacks behind it, but it is they that *need*
    call the services on its networks that have no other proxy, except for databases.
 4. If a proxy asks a service before it lets a request through, the stack behind that route needs the service.
    So does an application that names the public host of another stack for its single sign-on.
+5. CrowdSec is not behind the proxy that names it. The proxy asks it about requests, and so needs it.
 
 This reads only Compose's own model, so it also holds for a stack that h9s refuses, or that has not moved yet.
 """
@@ -185,6 +186,11 @@ def serves_others(member: Member, name: str) -> bool:
     return service.is_proxy or bool(_WATCHERS.fullmatch(service.program))
 
 
+def keeps_routes_in_database(service: Model) -> bool:
+    """Return whether a service is a proxy whose routes are entered in a web page."""
+    return bool(_WITH_OWN_DATABASE.fullmatch(program_of(service)))
+
+
 def nearest(folder: str, candidates: Iterable[str]) -> set[str]:
     """Return those of the absolute paths that have the most in common with a folder."""
     lengths = {path: len(os.path.commonpath([folder, path])) for path in candidates}
@@ -262,14 +268,16 @@ class _Graph:
                 self._need(service, target, SIGN_IN, f"service {service.name} signs users in at {host}")
 
     def add_written_routes(self, proxy: _Service) -> bool:
-        """Apply rules 2 and 4 to the configuration of a proxy. Return whether it names another stack."""
+        """Apply rules 2, 4 and 5 to a proxy's configuration. Return whether it routes to another stack."""
         has_routes = False
         for address, source in sorted(named_addresses(proxy.member, proxy.name).items()):
             for target in self._resolve(proxy, address):
-                has_routes |= target.stack != proxy.stack
-                self._route(
-                    proxy, target, address.host, f"service {proxy.name} names {address.host} in {source}"
-                )
+                reason = f"service {proxy.name} names {address.host} in {source}"
+                if target.program == "crowdsec":
+                    self._add_crowdsec(proxy, target, address.host, reason)
+                else:
+                    has_routes |= target.stack != proxy.stack
+                    self._route(proxy, target, address.host, reason)
         for file, site in sign_in.sites_in(proxy.files):
             asked = self._resolve_all(proxy, sign_in.asked_by_site(site))
             asked += self._sign_in_named_in(proxy, sign_in.sign_in_hints(site))
@@ -310,6 +318,12 @@ class _Graph:
                         f"service {service.name} is on the network {min(shared)} of the proxy {proxy.name}"
                     )
                     self._route(proxy, service, "", reason)
+
+    def _add_crowdsec(self, proxy: _Service, crowdsec: _Service, host: str, reason: str) -> None:
+        self._call(proxy, crowdsec, host, reason)
+        # Traefik asks it only for the routes that have its middleware, which rule 4 covers.
+        if proxy.label_dialect != _TRAEFIK:
+            self._need(proxy, crowdsec, SERVICE, reason)
 
     def _middlewares(self, traefiks: Sequence[_Service]) -> Named:
         """Return Traefik's middlewares, from its files and from the labels of all services."""

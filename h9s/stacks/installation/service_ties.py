@@ -5,6 +5,7 @@ there:
 
 - Its placement names a machine, or a label that machines have only if somebody sets it.
 - It needs a device, a GPU, the socket of a program, or an image that cannot be pulled.
+- It starts containers with data in the Docker of its machine.
 - Clients reach it at the address of its machine.
 - It calls a program on its machine that is not one of the stacks.
 
@@ -21,9 +22,14 @@ from h9s.api.stacks.stack_names import object_name
 from h9s.api.volumes import host_folders, storage
 from h9s.api.volumes.untied_host_folders import names_its_node
 from h9s.compose.conversion.programs import program_of
-from h9s.compose.conversion.traefik.proxy import is_socket
+from h9s.compose.conversion.traefik.proxy import has_socket, is_socket
 from h9s.compose.project import Model
-from h9s.stacks.installation.dependencies import machine_names, named_addresses, serves_others
+from h9s.stacks.installation.dependencies import (
+    keeps_routes_in_database,
+    machine_names,
+    named_addresses,
+    serves_others,
+)
 from h9s.stacks.installation.findings import Candidate
 from h9s.stacks.members import Workload
 
@@ -34,6 +40,8 @@ _BUILT_IN_LABELS = ("kubernetes.io/os", "kubernetes.io/arch", storage.HOSTNAME_L
 _WITHOUT_CLIENTS = re.compile(
     r"cloudflared|newt|tailscale|twingate.*|connector|.*ddns.*|ddclient|duckdns|watchtower"
 )
+#: Programs that start lasting containers through Docker's socket: Nextcloud AIO, and Pterodactyl's node.
+_WITH_OWN_CONTAINERS = re.compile(r"all-in-one|wings")
 #: What is below /dev on every machine, and so can be mounted on each.
 _COMMON_IN_DEV = re.compile(
     r"/dev/(null|zero|u?random|shm|log|disk|mapper|net|hugepages|std(in|out|err))(/.*)?"
@@ -58,7 +66,9 @@ def find_service_ties(candidate: Candidate, *, has_images: bool, open_ports: Col
         _system_paths(candidate, workload)
         for name, service in candidate.services_of(workload):
             _devices(candidate, workload, name, service)
+            _own_containers(candidate, name, service)
             _addresses(candidate, workload, name, service)
+            _unseen_routes(candidate, name, service)
             _calls_to_machine(candidate, name, service, open_ports)
             if not has_images:
                 _image(candidate, name, service)
@@ -122,6 +132,24 @@ def _devices(candidate: Candidate, workload: Workload, name: str, service: Model
     for container in (*spec.init_containers, *spec.containers):
         if container.name == object_name(name) and any("gpu" in each for each in container.resources.limits):
             candidate.tie(("services", name), "it needs a GPU", "give the other machines a GPU too")
+
+
+def _own_containers(candidate: Candidate, name: str, service: Model) -> None:
+    if _WITH_OWN_CONTAINERS.fullmatch(program_of(service)) and has_socket(service):
+        candidate.tie(
+            ("services", name),
+            "it starts containers in the Docker of its machine, and they stay there with their data",
+            "run those containers as services of a stack",
+        )
+
+
+def _unseen_routes(candidate: Candidate, name: str, service: Model) -> None:
+    if keeps_routes_in_database(service):
+        candidate.caveat(
+            ("services", name),
+            "a route to the IP address of a machine fails with that machine, and these routes cannot be"
+            " checked: enter the names of services in them",
+        )
 
 
 def _addresses(candidate: Candidate, workload: Workload, name: str, service: Model) -> None:

@@ -178,3 +178,16 @@ def test_a_port_of_the_machine_leads_to_the_stack_that_publishes_it():
     shop = stack(app={"extra_hosts": ["host:host-gateway"], "environment": ["DB=postgres://host:5432"]})
     _, needs = graph(data=stack(db={"ports": ["5432:5432"]}), shop=shop)
     assert needs == {"shop": {"data": "service"}}
+
+
+def test_a_proxy_needs_the_crowdsec_that_it_asks():
+    options = "{\n crowdsec {\n api_url http://guard:8080\n }\n}\n"
+    write({"edge/Caddyfile": options + "a.test {\n reverse_proxy app:80\n}\n"})
+    caddy = {"image": "caddy", "ports": WEB_PORTS, "volumes": ["./Caddyfile:/etc/caddy/Caddyfile:ro"]}
+    calls, needs = graph(
+        edge=stack(caddy=caddy, shared="net"),
+        security=stack(guard={"image": "crowdsecurity/crowdsec"}, shared="net"),
+        shop=stack(app={}, shared="net"),
+    )
+    assert calls == {"edge": {"security": ("guard",), "shop": ("app",)}}
+    assert needs == {"edge": {"security": "service"}, "shop": {"edge": "proxy"}}

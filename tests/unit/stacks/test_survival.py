@@ -75,6 +75,9 @@ def test_a_stack_that_needs_nothing_of_its_machine_survives(keys):
         ({"volumes": ["/dev/bus/usb:/dev/bus/usb"]}, "the device /dev/bus/usb"),
         ({"devices": ["/dev/ttyUSB0"]}, "devices[0]: it needs the device /dev/ttyUSB0"),
         ({"gpus": [{"count": 1}]}, "it needs a GPU"),
+        ({"image": "nextcloud/all-in-one", "volumes": [SOCKET]}, "it starts containers in the Docker"),
+        ({"image": "restic/restic", "volumes": ["/srv/letters:/in:ro"]}, "backs up or measures /srv/letters"),
+        ({"image": "nicolargo/glances", "volumes": ["/srv/disk:/d:ro"]}, "backs up or measures /srv/disk"),
         (placed("node.hostname == n1"), "only on the machine that this names"),
         (placed("node.hostname == n1", mode="global"), "only on the machine that this names"),
         (placed("node.labels.disk == ssd"), "with the label disk=ssd"),
@@ -321,3 +324,28 @@ def test_the_verdict_agrees_with_the_clusters_plan_for_each_machine(keys):
     assert {pod.fate for pod in found.change.pods} == {"Starts"}
     outages = [each for loss in found.losses for each in loss.findings if each.severity == "Outage"]
     assert (not outages) == (result.survival.verdict == "survives")
+
+
+def test_a_reader_of_another_stacks_logs_is_not_told_to_move_them():
+    stacks = reported(shop=mounting("/srv/shop:/data"), guard=mounting("/srv/shop/logs:/logs:ro"))
+    (tie,) = stacks["guard"]["survival"]["ties"]
+    assert "it reads /srv/shop/logs, which stack shop may change" in tie["cause"]
+    assert "volume move" not in tie["advice"]
+
+
+def test_the_settings_of_a_monitor_can_be_moved():
+    survival = survival_of({"image": "netdata/netdata", "volumes": ["/srv/watch/config:/etc/netdata:ro"]})
+    assert survival["verdict"] == "after-commands"
+
+
+def test_the_advice_for_a_written_file_makes_the_stack_survive():
+    (tie,) = survival_of({"volumes": ["/srv/acme.json:/acme.json"]})["ties"]
+    assert "mount it as ./acme.json" in tie["advice"]
+    write({"a/acme.json": "{}"})
+    assert survival_of({"volumes": ["./acme.json:/acme.json"]})["verdict"] == "survives"
+
+
+def test_a_proxy_with_routes_in_its_database_survives_with_a_warning_about_addresses():
+    survival = survival_of({"image": "jc21/nginx-proxy-manager"})
+    assert survival["verdict"] == "survives"
+    assert "a route to the IP address of a machine fails" in survival["caveats"][0]
