@@ -26,7 +26,7 @@ _CLAIM = kind_of(PersistentVolumeClaim)
 def add_claims(pod: Pod, keys: ReadWriteSet) -> None:
     """Add the claims of the pod's group, in place. Call this when the pod has got its own.
 
-    The reads are not guarded: the group's pods are replaced when it gets a further claim.
+    The reads are not guarded: a pod that lacks a later claim is replaced when that claim leaves its node.
     """
     if LOCALHOST_GROUP not in pod.metadata.labels:
         return
