@@ -52,14 +52,15 @@ def image_with_files(docker_cluster):
         container = engine.containers.run(BUSYBOX, ["sh", "-c", script], network_mode="none", detach=True)
         try:
             container.wait()
-            container.commit(*WITH_FILES.split(":"))
+            container.commit(*WITH_FILES.split(":"), changes="VOLUME /full")
             yield WITH_FILES
         finally:
             container.remove()
 
 
+@pytest.mark.parametrize("volumes", ["/full, /empty", "/empty"], ids=["in the file", "in the image"])
 async def test_steps_run_in_order_on_volumes_that_the_image_of_the_service_has_filled(
-    project, image_with_files
+    project, image_with_files, volumes
 ):
     steps = [
         {"image": BUSYBOX, "user": "root", "command": "chown -R 1000 /full /empty"},
@@ -69,7 +70,7 @@ async def test_steps_run_in_order_on_volumes_that_the_image_of_the_service_has_f
             "environment": {"B": "step"},
         },
     ]
-    keys = "user: '1000', volumes: [/full, /empty], environment: {A: service, B: service}"
+    keys = f"user: '1000', volumes: [{volumes}], environment: {{A: service, B: service}}"
     await project.up(app=f"image: {image_with_files}, {keys}, pre_start: {json.dumps(steps)}")
     seen = await project.shell("app", "cat /full/second; stat -c %u /empty")
     assert seen.split() == ["image", "service", "step", "1000"]

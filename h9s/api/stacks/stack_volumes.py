@@ -16,6 +16,7 @@ import re
 from urllib.parse import quote, unquote
 
 from h9s._pb import core_pb2, meta_pb2, volumes_pb2
+from h9s.api.stacks.stack_labels import container_annotation
 from h9s.api.workloads import pods
 from h9s.syntax.image_names import SANDBOX_REPOSITORY
 
@@ -23,7 +24,8 @@ from h9s.syntax.image_names import SANDBOX_REPOSITORY
 IMAGE_VOLUMES = "h9s.io/image-volumes"
 #: On a pod: `CLAIM/CONTAINER` or `CLAIM/CONTAINER:ro`, one per line. It gets these unnamed volumes too.
 VOLUMES_FROM = "h9s.io/volumes-from"
-#: On a pod, for one init container: the container whose image fills its empty volumes, in place of its own.
+#: On a pod, for one init container: the container whose image counts in place of its own. That image fills
+#: its empty volumes, and the two containers share the image's VOLUMEs.
 FILLS_FOR = "h9s.io/fills-for"
 #: The reason and the start of the message of a container that waits for the claim for its VOLUMEs. The list
 #: of their paths follows. Controllers of 0.4.0 read the paths from the message, so its form must not change.
@@ -85,6 +87,13 @@ def is_helper(pod: core_pb2.Pod) -> bool:
 def folder_in_claim(container: str, path: str) -> str:
     """Return where the claim has the unnamed volume that a container has at `path`."""
     return f"{container}/{quote(posixpath.normpath(path).strip('/'), safe='')}"
+
+
+def owner_of_volumes(pod: core_pb2.Pod, container: str) -> str:
+    """Return the container whose VOLUMEs this one has. That is itself, unless it is a step of `pre_start`."""
+    named = container_annotation(pod.metadata.annotations, FILLS_FOR, container)
+    # The name becomes part of a path, so it counts only if the pod has such a container.
+    return named if any(each.name == named for each in pods.all_containers(pod)) else container
 
 
 def path_in_container(folder: str) -> str:

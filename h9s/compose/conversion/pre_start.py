@@ -50,7 +50,7 @@ def _init_container(service: Service, keys: Keys, name: str, replaced_images: Ma
         if key in service.keys and key not in keys:
             keys.note("", "a step does not inherit this key from its service", about=key, harmless=True)
 
-    annotations = dict(step.annotations)
+    annotations = step.annotations | {stack_volumes.FILLS_FOR: service.object_name}
     if lent := service.annotations.get(stack_volumes.VOLUMES_FROM):
         annotations[stack_volumes.VOLUMES_FROM] = lent
     for key, value in annotations.items():
@@ -78,6 +78,3 @@ def _fill_volumes_first(service: Service, first_step: str) -> None:
     """
     if paths := service.annotations.pop(stack_labels.FILL_FROM_IMAGE, ""):
         service.annotations[stack_labels.for_container(stack_labels.FILL_FROM_IMAGE, first_step)] = paths
-        service.annotations[stack_labels.for_container(stack_volumes.FILLS_FOR, first_step)] = (
-            service.object_name
-        )

@@ -79,7 +79,7 @@ def _wanted(pod: core_pb2.Pod) -> list[str]:
     if not pods.is_active(pod) or controller_of(pod) is None:
         return []
     return [
-        stack_volumes.folder_in_claim(status.name, path)
+        stack_volumes.folder_in_claim(stack_volumes.owner_of_volumes(pod, status.name), path)
         for status in pods.container_statuses(pod.status)
         if status.state.waiting.reason == stack_volumes.NEEDS_CLAIM
         # A howbelet of the previous release does not set `volume_paths`.

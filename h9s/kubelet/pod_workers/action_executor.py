@@ -227,7 +227,7 @@ class ActionExecutor:
                 return _unchanged
             policy = self._context.settings.runtime_retry
             container_id = action.container_id or await self._create_container(
-                pod, container, action, image, fill_image.id if filler else ""
+                pod, container, action, image, fill_image if filler else None
             )
             # The steps above can take long. If the pod was ended meanwhile, its replacement may run already,
             # so the container must not start.
@@ -344,12 +344,14 @@ class ActionExecutor:
         container: core_pb2.Container,
         action: RunContainer,
         image: Image,
-        fill_image_id: str,
+        fill_image: Image | None,
     ) -> str:
+        """`fill_image` is that of its service if the container is a step of `pre_start`."""
+        volumes = (fill_image or image).volumes
         # `mounting` is the container with further mounts, for the VOLUMEs of its image that a claim keeps.
-        pod, mounting = stack_volume_mounts.with_image_volumes(pod, container, image.volumes)
+        pod, mounting = stack_volume_mounts.with_image_volumes(pod, container, volumes)
         if STACK_LABEL in pod.metadata.labels and (
-            paths := stack_volume_mounts.without_volume(mounting, image.volumes)
+            paths := stack_volume_mounts.without_volume(mounting, volumes)
         ):
             text = f"what container {container.name} writes to {', '.join(paths)} ends with it: name a volume"
             self._recorder.record(pod, "Warning", "VolumeNotKept", text)
@@ -369,6 +371,7 @@ class ActionExecutor:
             mounts=(*options.mounts, *self._messages.mounts(container, action.attempt)),
             domain=self._context.run_options.domain,
         )
+        fill_image_id = fill_image.id if fill_image else ""
         config = replace(config, by_id=image.by_id, fill_image_id=fill_image_id, resolver=options.resolver)
         container_id = await self._context.runtime.create_container(config)
         for caveat in self._context.runtime.unsupported(

@@ -44,9 +44,18 @@ def with_image_volumes(
         raise NeedsClaimError(paths)
     pod = copy.deepcopy(pod)
     container = next(each for each in pods.all_containers(pod) if each.name == container.name)
+    owner = stack_volumes.owner_of_volumes(pod, container.name)
     for path in paths:
-        folder = stack_volumes.folder_in_claim(container.name, path)
+        folder = stack_volumes.folder_in_claim(owner, path)
         container.volume_mounts.add(name=volume, mount_path=path, sub_path=folder)
+    sharers = [
+        it.name
+        for it in (*pod.spec.init_containers, *pod.spec.containers)
+        if stack_volumes.owner_of_volumes(pod, it.name) == owner
+    ]
+    if container.name != sharers[0]:
+        # The first step has filled them. Filling an empty one again would undo the owner that a step has set.
+        return pod, container
     # Have the new mounts filled with the image's files while they are empty.
     annotations = pod.metadata.annotations
     filled = stack_labels.container_annotation(
@@ -79,6 +88,7 @@ def with_lent_volumes(
     own = stack_volumes.volume_of_claim(
         pod.spec, pod.metadata.annotations.get(stack_volumes.IMAGE_VOLUMES, "")
     )
+    owner = stack_volumes.owner_of_volumes(pod, container.name)
     for volume, other, read_only in lenders(pod, container.name):
         if volume not in places:
             raise VolumeError(f"volumes_from needs the volumes of {other} on this machine, not on NFS")
@@ -94,7 +104,7 @@ def with_lent_volumes(
             if mount is None:
                 mount = container.volume_mounts.add(mount_path=path)
             # A lent volume takes the place of the container's own VOLUME, and of nothing else.
-            elif (mount.name, mount.sub_path) != (own, stack_volumes.folder_in_claim(container.name, path)):
+            elif (mount.name, mount.sub_path) != (own, stack_volumes.folder_in_claim(owner, path)):
                 continue
             mount.name, mount.sub_path, mount.read_only = volume, f"{other}/{name}", read_only
     return container

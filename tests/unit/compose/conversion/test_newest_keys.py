@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from h9s.api.stacks.stack_labels import FILL_FROM_IMAGE, container_annotation
+from h9s.api.stacks.stack_volumes import IMAGE_VOLUMES
 from h9s.compose import convert
 from h9s.compose.reading.schema import specification
+from h9s.kubelet.volumes.stack_volume_mounts import with_image_volumes
+from tests.unit.compose.conversions import pod_of
 from tests.unit.compose.projects import Converted, read, web, write
 
 DATA = "volumes: {data: }"
@@ -56,7 +60,20 @@ def test_a_step_has_its_own_image_and_user_and_comes_after_the_volumes_are_fille
         "web-pre-start-1.container.h9s.io/user": "root",
         "web-pre-start-1.container.h9s.io/fill-from-image": "/data",
         "web-pre-start-1.container.h9s.io/fills-for": "web",
+        "web-pre-start-2.container.h9s.io/fills-for": "web",
     }
+
+
+def test_steps_share_the_volumes_of_the_image_with_their_service_and_the_first_fills_them():
+    pod = pod_of(Converted(web("pre_start: [{command: a}, {image: tools, command: b}]")))
+    pod.metadata.annotations[IMAGE_VOLUMES] = "web-volumes"
+    pod.spec.volumes.add(name="unnamed").persistent_volume_claim.claim_name = "web-volumes"
+    filled = []
+    for container in (*pod.spec.init_containers, *pod.spec.containers):
+        annotated, mounting = with_image_volumes(pod, container, ["/data"])
+        assert [each.sub_path for each in mounting.volume_mounts] == ["web/data"]
+        filled.append(container_annotation(annotated.metadata.annotations, FILL_FROM_IMAGE, container.name))
+    assert filled == ["/data", "", ""]
 
 
 def test_the_values_of_variables_reach_a_step_through_secrets():
