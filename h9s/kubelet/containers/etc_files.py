@@ -4,11 +4,12 @@ writes. The functions are pure, except for reading the host's files and routes."
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 from h9s._pb import core_pb2
+from h9s.api.stacks.stack_labels import is_like_docker
 from h9s.kubelet.containers import annotated
 from h9s.network.source_address import source_towards
 
@@ -61,9 +62,8 @@ def files(
     gateway_names = annotated.gateway_names(pod)
     if connected or pod.spec.host_aliases or pod.spec.subdomain or gateway_names or annotated.own_names(pod):
         machine = _read(HOSTS) if pod.spec.host_network else ""
-        contents[HOSTS] = hosts(pod, pod_ip=pod_ip, machine=machine, domain=names.domain)
-    if gateway_names:
-        contents[HOSTS] += "\t".join([_machine_address(pod_ip), *gateway_names]) + "\n"
+        gateway = _machine_address(pod_ip) if gateway_names else ""
+        contents[HOSTS] = hosts(pod, pod_ip=pod_ip, machine=machine, gateway=gateway, domain=names.domain)
     has_own_dns_settings = pod.spec.dns_policy == "None" or pod.spec.HasField("dns_config")
     uses_cluster_dns = bool(names.server) and asks_cluster(pod)
     if has_own_dns_settings or uses_cluster_dns or connected or annotated.name_servers(pod):
@@ -94,20 +94,32 @@ def full_name(pod: core_pb2.Pod, *, domain: str = NO_NAMES.domain) -> str:
     return f"{_short_name(pod)}.{pod.spec.subdomain}.{pod.metadata.namespace}.svc.{domain}"
 
 
-def hosts(pod: core_pb2.Pod, *, pod_ip: str, machine: str = "", domain: str = NO_NAMES.domain) -> str:
+def hosts(
+    pod: core_pb2.Pod, *, pod_ip: str, machine: str = "", gateway: str = "", domain: str = NO_NAMES.domain
+) -> str:
     """Return the content of /etc/hosts. `machine` is the host's own file, for pods that use the host's
-    network."""
-    lines = [machine.rstrip("\n") if machine else _LOCAL_HOSTS.rstrip("\n")]
+    network. `gateway` is the address of the names that stand for the pod's machine."""
+    extra = [[alias.ip, *alias.hostnames] for alias in pod.spec.host_aliases]
+    if gateway:
+        extra.append([gateway, *annotated.gateway_names(pod)])
+    own = []
     if pod_ip and not pod.spec.host_network:
-        lines.append("\t".join([pod_ip, *_own_names(pod, domain)]))
-    lines += ["\t".join([alias.ip, *alias.hostnames]) for alias in pod.spec.host_aliases]
-    return "\n".join(lines) + "\n"
+        taken = {name for entry in extra for name in entry[1:]}
+        own.append([pod_ip, *_own_names(pod, domain, taken)])
+    # The first entry with a name wins. Docker puts the container's own entry last, and Kubernetes first.
+    entries = [*extra, *own] if is_like_docker(pod) else [*own, *extra]
+    start = (machine or _LOCAL_HOSTS).rstrip("\n")
+    return "\n".join([start, *map("\t".join, entries)]) + "\n"
 
 
-def _own_names(pod: core_pb2.Pod, domain: str) -> list[str]:
-    """Return the names of the pod's address. The first one is what `hostname -f` prints."""
+def _own_names(pod: core_pb2.Pod, domain: str, taken: Container[str]) -> list[str]:
+    """Return the names of the pod's address. The first one is what `hostname -f` prints.
+
+    An alias that another entry has `taken` is left out. Docker has aliases only in its DNS, which comes last.
+    """
     own = annotated.host_name(pod) or _short_name(pod)
-    names = [own, own.partition(".")[0], *annotated.own_names(pod)]
+    aliases = [name for name in annotated.own_names(pod) if name not in taken]
+    names = [own, own.partition(".")[0], *aliases]
     if own_domain := annotated.domain_name(pod):
         names.insert(0, f"{own}.{own_domain}")
     if pod.spec.subdomain:

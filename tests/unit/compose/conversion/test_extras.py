@@ -93,7 +93,7 @@ def test_a_wrong_value_is_refused_at_its_line(line, message):
 def test_the_host_gateway_is_the_machines_address_towards_the_pod():
     pod = pod_of(Converted(web("extra_hosts: ['host.docker.internal:host-gateway']")))
     assert etc_files.files(pod, pod_ip="127.0.0.9")["/etc/hosts"].endswith(
-        "127.0.0.1\thost.docker.internal\n"
+        "127.0.0.1\thost.docker.internal\n127.0.0.9\tweb\n"
     )
 
 

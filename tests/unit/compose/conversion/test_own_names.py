@@ -39,3 +39,12 @@ def test_only_the_service_that_asks_for_an_init_gets_one_in_a_shared_pod():
     asked = {each.name: host_config(pod, each) for each in pod.spec.containers}
     assert {name: each.get("Init") for name, each in asked.items()} == {"web": None, "guest": True}
     assert not any("PidMode" in each for each in asked.values())
+
+
+@pytest.mark.parametrize(("given", "address"), [("192.0.2.5", "192.0.2.5"), ("host-gateway", "127.0.0.1")])
+def test_extra_hosts_win_over_the_own_names_as_in_docker(given, address):
+    extra = f"extra_hosts: ['cloud.example.com:{given}', 'broker:{given}']"
+    pod = pod_of(Converted(web("hostname: cloud.example.com", ALIAS, extra)))
+    entries = [line.split() for line in etc_files.files(pod, pod_ip="127.0.0.9")["/etc/hosts"].splitlines()]
+    assert [each[0] for each in entries if "cloud.example.com" in each] == [address, "127.0.0.9"]
+    assert [each[0] for each in entries if "broker" in each] == [address]
