@@ -25,7 +25,7 @@ from h9s.api.cluster import releases
 from h9s.api.images import loaded_images
 from h9s.api.objects import controller_of
 from h9s.api.stacks.stack_labels import STACK_LABEL
-from h9s.api.stacks.stack_volumes import is_helper, may_hold_data
+from h9s.api.stacks.stack_volumes import is_helper, is_of_companion, may_hold_data
 from h9s.api.volumes import host_folders, replication, smb, storage
 from h9s.api.workloads import pods
 from h9s.backups.state import SavedState
@@ -185,7 +185,7 @@ class Inventory:
                 # lists that claim as a volume, that second entry is skipped.
                 if each.HasField("host_path") and STACK_LABEL in pod.metadata.labels:
                     name = host_folders.claim_name(host_folders.plain(each.host_path.path))
-                elif name in host_folders.possible_claims(pod):
+                elif name in host_folders.possible_claims(pod) or is_of_companion(pod, each):
                     continue
                 mounts.setdefault((pod.metadata.namespace, name), []).append((pod, each.name))
         for claim in self._state.of(PersistentVolumeClaim):

@@ -9,7 +9,8 @@ from h9s._pb.core_pb2 import Event, Pod
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks.stack_labels import STACK_LABEL
-from h9s.api.volumes import replication, storage
+from h9s.api.stacks.stack_volumes import used_claims
+from h9s.api.volumes import replication
 from h9s.diagnosis.snapshot import Snapshot
 from h9s.diagnosis.verdict import Verdict
 
@@ -32,7 +33,7 @@ def with_fullness(verdict: Verdict, claim: PersistentVolumeClaim, snapshot: Snap
 
 def with_full_claims(verdict: Verdict, pods: Iterable[Pod], snapshot: Snapshot) -> Verdict:
     """Return a verdict on these pods, with each of their claims that has run full as evidence."""
-    claims = sorted({(pod.metadata.namespace, name) for pod in pods for name in storage.claim_names(pod)})
+    claims = sorted({(pod.metadata.namespace, name) for pod in pods for name in used_claims(pod)})
     found = [
         f"claim {name}: {event.message}"
         for namespace, name in claims

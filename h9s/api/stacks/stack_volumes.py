@@ -16,7 +16,8 @@ import re
 from urllib.parse import quote, unquote
 
 from h9s._pb import core_pb2, meta_pb2, volumes_pb2
-from h9s.api.stacks.stack_labels import container_annotation
+from h9s.api.stacks.stack_labels import LOCALHOST_GROUP, container_annotation
+from h9s.api.volumes import storage
 from h9s.api.workloads import pods
 from h9s.syntax.image_names import SANDBOX_REPOSITORY
 
@@ -32,6 +33,9 @@ FILLS_FOR = "h9s.io/fills-for"
 NEEDS_CLAIM, NEEDS_CLAIM_FOR = "WaitingForVolume", "it gets a volume for the data in "
 #: On a claim for VOLUMEs: the folders that it was made for, one per line.
 UNNAMED = "h9s.io/unnamed-volumes"
+
+#: The start of the names of a pod's volumes that no container mounts. They keep its localhost group together.
+GROUP_VOLUME = "h9s-group-"
 
 #: On a claim: the folder or file of the project that it stands for.
 FOLDER = "h9s.io/folder"
@@ -113,6 +117,17 @@ def volume_of_claim(spec: core_pb2.PodSpec, claim: str) -> str:
     """Return the name of the pod's volume for this claim; "" if it has none."""
     names = (each.name for each in spec.volumes if each.persistent_volume_claim.claim_name == claim)
     return next(names, "") if claim else ""
+
+
+def is_of_companion(pod: core_pb2.Pod, volume: core_pb2.Volume) -> bool:
+    """Return whether the pod has the volume only to stay with its localhost group, and never touches it."""
+    return LOCALHOST_GROUP in pod.metadata.labels and volume.name.startswith(GROUP_VOLUME)
+
+
+def used_claims(pod: core_pb2.Pod) -> set[str]:
+    """Return the pod's claims without those of its companions in a localhost group."""
+    untouched = (it.persistent_volume_claim.claim_name for it in pod.spec.volumes if is_of_companion(pod, it))
+    return set(storage.claim_names(pod)).difference(untouched)
 
 
 def mount_paths(container: core_pb2.Container) -> set[str]:

@@ -16,7 +16,7 @@ from h9s._pb.core_pb2 import Pod
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import kind_of
 from h9s.api.stacks.stack_labels import LOCALHOST_GROUP, SERVICE_LABEL, STACK_LABEL
-from h9s.api.stacks.stack_volumes import IMAGE_VOLUMES, volume_of_claim
+from h9s.api.stacks.stack_volumes import GROUP_VOLUME, IMAGE_VOLUMES, volume_of_claim
 from h9s.api.volumes import host_folders, storage
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 
@@ -33,7 +33,7 @@ def add_claims(pod: Pod, keys: ReadWriteSet) -> None:
     names = {name for member in _members(pod, keys) for name in _claims_of(member, keys)}
     for index, name in enumerate(sorted(names)):
         if not volume_of_claim(pod.spec, name):
-            pod.spec.volumes.add(name=f"h9s-group-{index}").persistent_volume_claim.claim_name = name
+            pod.spec.volumes.add(name=f"{GROUP_VOLUME}{index}").persistent_volume_claim.claim_name = name
 
 
 def _members(pod: Pod, keys: ReadWriteSet) -> Iterator[Deployment | Job]:

@@ -13,6 +13,8 @@ from h9s._pb.core_pb2 import Pod
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.backups import backups
 from h9s.api.kinds import ALL_KINDS_LEVEL
+from h9s.api.stacks.stack_labels import LOCALHOST_GROUP
+from h9s.api.stacks.stack_volumes import GROUP_VOLUME, used_claims
 from h9s.backups.inventory import Inventory
 from h9s.backups.present import Present
 from h9s.backups.restore_plan.plan import RestorePlan
@@ -38,6 +40,16 @@ def test_volumes_that_pods_share_are_taken_at_one_instant():
         ({*"abc"}, 2),
         ({"d"}, 1),
     ]
+
+
+def test_a_companion_in_a_localhost_group_does_not_cancel_an_exclusion():
+    owner, companion = pod_with_claims("owner", "cache"), pod_with_claims("companion", "cache")
+    owner.metadata.annotations[backups.EXCLUDED_VOLUMES] = owner.spec.volumes[0].name
+    companion.metadata.labels[LOCALHOST_GROUP] = "a"
+    companion.spec.volumes[0].name = f"{GROUP_VOLUME}0"
+    found = Inventory(State(*claim_with_volume("cache"), owner, companion))
+    assert any("cache: an annotation excludes it" in each for each in found.not_covered)
+    assert (used_claims(owner), used_claims(companion)) == ({"cache"}, set())
 
 
 def test_every_volume_is_taken_missing_or_named():

@@ -19,7 +19,7 @@ from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec, ClaimSnapshot,
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.backups import restored_data
 from h9s.api.stacks import stack_volumes
-from h9s.api.volumes import host_folders, replication, snapshots, storage
+from h9s.api.volumes import host_folders, replication, snapshots
 from h9s.api.workloads import pods
 from h9s.cli.commands import delete, get
 from h9s.cli.commands.volume.snapshot_requests import carry_out
@@ -330,7 +330,7 @@ def pull(session: Session, claim: str, folder: Path, overwrite: bool, timeout: f
         running = (
             each for each in (await client.list(Pod, namespace)).items if each.status.phase == "Running"
         )
-        if using_pods := [each.metadata.name for each in running if name in storage.claim_names(each)]:
+        if using_pods := [each.metadata.name for each in running if name in stack_volumes.used_claims(each)]:
             advice = "for the files of a database, pull a `howbectl volume copy`"
             print_warning(f"{', '.join(using_pods)} may change files while they are read: {advice}")
         transfer = Transfer(client, namespace, name, timeout, TerminalReporter(quiet))
