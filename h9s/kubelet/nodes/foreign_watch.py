@@ -81,14 +81,22 @@ class ForeignWatch:
                     logger.debug("cannot list the foreign containers yet: %s", error.message)
                     self._is_list_outdated = True
                     self._must_look.set()
+                except Exception:
+                    # Anybody's container can have something odd. That must not end the node's own pods.
+                    logger.exception("cannot look at the foreign containers until their next change")
                 await asyncio.sleep(_PAUSE_SECONDS)
         raise AssertionError("watching does not end")
 
     async def _follow_events(self) -> None:
-        async with aclosing(self._engine.changes()) as changes:
-            async for _ in changes:
-                self._is_list_outdated = True
-                self._must_look.set()
+        while True:
+            try:
+                async with aclosing(self._engine.changes()) as changes:
+                    async for _ in changes:
+                        self._is_list_outdated = True
+                        self._must_look.set()
+            except Exception:
+                logger.exception("cannot read an event of a foreign container")
+            await asyncio.sleep(_PAUSE_SECONDS)
 
     async def _look(self) -> None:
         if self._is_list_outdated:

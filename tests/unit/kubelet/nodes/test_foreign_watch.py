@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import os
 
 from h9s.api.stacks.foreign_containers import ANNOTATION
 from h9s.api.stacks.stack_labels import STACK_LABEL
-from h9s.kubelet.nodes.foreign_watch import ForeignWatch
+from h9s.kubelet.nodes.foreign_watch import ForeignWatch, with_real_sources
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.runtime.interface import RuntimeUnavailableError
 from tests.builders.foreign_containers import foreign_container
@@ -63,6 +64,46 @@ async def test_new_pods_and_events_are_followed(tmp_path, monkeypatch):
         engine.events.put_nowait(None)
         await until(lambda: woken == ["db", "db"])
         assert (watch.of_pod("db"), watch.annotations) == ([], {ANNOTATION: ""})
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
+
+
+def test_a_link_to_a_name_that_is_not_utf_8_stays_as_it_is_written(tmp_path):
+    (tmp_path / "link").symlink_to(os.fsdecode(b"M\xfcsik"))
+    (container,) = with_real_sources([foreign_container("player", f"{tmp_path}/link")])
+    assert [(each.source, each.real_source) for each in container.mounts] == [(f"{tmp_path}/link", "")]
+
+
+class OddEngine(Engine):
+    """Its first list and its first event cannot be understood."""
+
+    async def containers(self):
+        self.lists += 1
+        if self.lists == 1:
+            self.events.put_nowait(None)
+            raise KeyError("State")
+        return self.present
+
+    async def changes(self):
+        yield
+        await self.events.get()
+        raise KeyError("Actor")
+
+
+async def test_an_odd_container_or_event_does_not_end_the_watch(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr("h9s.kubelet.nodes.foreign_watch._PAUSE_SECONDS", 0)
+    desired = DesiredPods(PodCheckpoint(tmp_path / "pods"), on_change=lambda _uid: None)
+    engine = OddEngine(foreign_container("old", "/srv/old"))
+    watch = ForeignWatch(engine, desired, wake=lambda _uid: None, on_annotation=lambda: None)
+    task = asyncio.create_task(watch.run())
+    try:
+        await until(lambda: "old" in watch.annotations.get(ANNOTATION, ""))
+        assert [record.exc_info[1].args for record in caplog.records if record.exc_info] == [
+            ("State",),
+            ("Actor",),
+        ]
+        caplog.clear()
     finally:
         task.cancel()
         await asyncio.wait([task])
