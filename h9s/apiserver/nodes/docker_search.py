@@ -65,6 +65,15 @@ def pod_that_sees_machine() -> Pod:
     return pod
 
 
+def narrowed(request: FindInDockerRequest) -> FindInDockerRequest:
+    """Return the request of a caller who may not see the machines. It asks only for named volumes by their
+    keys, so that the caller cannot probe for folders, containers or services."""
+    narrow = FindInDockerRequest(namespace=request.namespace, projects=request.projects)
+    for volume in request.volumes:
+        narrow.volumes.add(key=volume.key, replaced_by=volume.replaced_by)
+    return narrow
+
+
 def without_details(answers: Iterable[NodeDocker]) -> list[NodeDocker]:
     """Return only which of the wanted volumes Compose has created for the project on any node, and whether
     a node is silent. No node, container or path is named."""
@@ -74,5 +83,5 @@ def without_details(answers: Iterable[NodeDocker]) -> list[NodeDocker]:
             merged.problem = "it does not answer"
         for volume in answer.volumes:
             if volume.is_of_project:
-                merged.volumes.add(key=volume.key, service=volume.service, target=volume.target)
+                merged.volumes.add(key=volume.key)
     return [merged]

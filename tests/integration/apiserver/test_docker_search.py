@@ -66,3 +66,17 @@ def test_a_request_cannot_ask_whether_any_folder_has_files(folder):
     request = FindInDockerRequest(namespace="shop", volumes=[WantedVolume(key="data", replaced_by=folder)])
     with pytest.raises(InvalidError, match="must be in /var/lib/h9s-volumes/shop"):
         docker_search.require_valid(request)
+
+
+def test_a_confined_caller_cannot_ask_for_folders_services_or_other_volumes():
+    request = FindInDockerRequest(
+        namespace="shop",
+        projects=["shop"],
+        directory="/home/ann/secret",
+        volumes=[WantedVolume(key="data", name="anns-volume")],
+        services=["db"],
+        paths=["/home/ann"],
+    )
+    assert docker_search.narrowed(request) == FindInDockerRequest(
+        namespace="shop", projects=["shop"], volumes=[WantedVolume(key="data")]
+    )
