@@ -15,6 +15,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 from h9s._pb.core_pb2 import Node
 from h9s.api.cluster.components import forwards_in_userspace
+from h9s.api.network.client_addresses import OPTIONAL_FEATURE
 from h9s.api.network.cluster_network import WIREGUARD, connects_pods
 from h9s.api.nodes.node_addresses import SOURCE_ADDRESSES
 from h9s.proxy.endpoints import is_ipv4
@@ -28,7 +29,7 @@ def paths_of(own_names: Collection[str], nodes: Iterable[Node], transport: str) 
     nodes = sorted(nodes, key=lambda node: node.metadata.name)
     others = [node for node in nodes if node.metadata.name not in own_names]
     own: IPv4Address | None = None
-    peers = []
+    peers, older_peers = [], set()
     ends: dict[str, IPv4Address] = {}
     for node in nodes:
         # Only nodes with an IPv4 pod range that use the cluster's transport have an end of the tunnel.
@@ -45,10 +46,13 @@ def paths_of(own_names: Collection[str], nodes: Iterable[Node], transport: str) 
         elif not forwards_in_userspace(node):
             # Only a proxy with nftables sets up its end.
             peers.append((pods, end))
+            if OPTIONAL_FEATURE not in node.status.declared_features:
+                older_peers.add(pods)
     return ClientPaths(
         own_end=own,
         # A machine without an end of its own has no peers, and nodes that share its end need no tunnel.
         peers=tuple((pods, end) for pods, end in peers if own not in (None, end)),
+        older_peers=frozenset(older_peers),
         node_sources=_sources(others),
     )
 
@@ -69,10 +73,11 @@ def keeping_addresses(
 ) -> ServiceRules:
     """Return the rules of a Service that keeps clients' addresses. `local` are its endpoints on this
     machine."""
+    ranges = [pods for pods, _ in paths.peers if is_required or pods not in paths.older_peers]
 
     def is_reached(endpoint: EndpointAddress) -> bool:
         address = IPv4Address(endpoint.address)
-        return endpoint.address in local or any(address in pods for pods, _ in paths.peers)
+        return endpoint.address in local or any(address in pods for pods in ranges)
 
     frontends, left_out = [], set[str]()
     for each in rules.frontends:

@@ -126,6 +126,8 @@ class ClientPaths:
     own_end: IPv4Address | None = None
     #: The pod ranges that the tunnel leads to, each with the end at its machine.
     peers: tuple[tuple[IPv4Network, IPv4Address], ...] = ()
+    #: The pod ranges of nodes of 0.4.0, which set up their end only for a Service that requires it.
+    older_peers: frozenset[IPv4Network] = frozenset()
     #: The addresses from which other nodes send.
     node_sources: frozenset[str] = frozenset()
 

@@ -89,7 +89,8 @@ PLACEHOLDER_PORT = ("any", 65535)
 PROXIED_URLS = "h9s.io/proxied-urls"
 #: On a published Service: with `keep`, its pods see the address of each client, whichever node it calls.
 CLIENT_ADDRESS, KEEP = "h9s.io/client-address", "keep"
-#: On a Service with `client-address`: `true` forwards a client even if its address cannot be kept.
+#: On a published Service: with `true`, its pods see a client's address where that is possible, and otherwise
+#: a node's. This is no value of `client-address`, because 0.4.0 refuses other values than `keep` there.
 CLIENT_ADDRESS_OPTIONAL = "h9s.io/client-address-optional"
 #: On a Service: further DNS names in its namespace, separated by commas.
 ALIASES = "h9s.io/aliases"
@@ -147,14 +148,14 @@ def has_all_ports(service: services_pb2.Service) -> bool:
 
 def keeps_client_address(service: services_pb2.Service) -> bool:
     """Return whether the Service's pods see the addresses of clients, wherever that is possible."""
-    return service.metadata.annotations.get(CLIENT_ADDRESS) == KEEP
+    is_optional = service.metadata.annotations.get(CLIENT_ADDRESS_OPTIONAL) == "true"
+    return is_optional or requires_client_address(service)
 
 
 def requires_client_address(service: services_pb2.Service) -> bool:
     """Return whether the Service's pods must never see a node's address in place of a client's. Of a stack's
     Services, only those of a proxy require that."""
-    is_optional = service.metadata.annotations.get(CLIENT_ADDRESS_OPTIONAL) == "true"
-    return keeps_client_address(service) and not is_optional
+    return service.metadata.annotations.get(CLIENT_ADDRESS) == KEEP
 
 
 def is_like_docker(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> bool:

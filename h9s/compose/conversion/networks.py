@@ -144,9 +144,10 @@ def _ports(service: Service, taken: _Published) -> tuple[list[Model], list[Model
             service.described_ports.append(DescribedPort(target=number, protocol=protocol or "tcp"))
     # As in Docker, a container sees the addresses of its clients. Where a node cannot keep them, only a proxy
     # goes without those clients, because it may protect other stacks by their addresses.
-    metadata = {"annotations": {stack_labels.CLIENT_ADDRESS: stack_labels.KEEP}}
-    if not service.has_proxy_ports:
-        metadata["annotations"][stack_labels.CLIENT_ADDRESS_OPTIONAL] = "true"
+    if service.has_proxy_ports:
+        metadata = {"annotations": {stack_labels.CLIENT_ADDRESS: stack_labels.KEEP}}
+    else:
+        metadata = {"annotations": {stack_labels.CLIENT_ADDRESS_OPTIONAL: "true"}}
     if ports.everywhere:
         spec = {
             "type": "LoadBalancer",

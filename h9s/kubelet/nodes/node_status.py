@@ -16,6 +16,7 @@ import h9s
 from h9s._pb import core_pb2, meta_pb2
 from h9s.api import conditions
 from h9s.api.cluster.components import RUNTIME_READY
+from h9s.api.network.client_addresses import OPTIONAL_FEATURE
 from h9s.api.nodes import scrape_ports
 from h9s.api.nodes.released_clients import DECLARED_FEATURES
 from h9s.api.stacks import updates
@@ -80,7 +81,7 @@ def node_status(
     status = core_pb2.NodeStatus(
         capacity=_quantities(capacity, has_disk=has_disk),
         allocatable=_quantities(allocatable(capacity, settings.eviction), has_disk=has_disk),
-        declared_features=DECLARED_FEATURES,
+        declared_features=(*DECLARED_FEATURES, OPTIONAL_FEATURE),
         addresses=[
             core_pb2.NodeAddress(type="InternalIP", address=settings.address),
             core_pb2.NodeAddress(type="Hostname", address=settings.node_name),

@@ -5,6 +5,7 @@ from ipaddress import IPv4Network
 import pytest
 
 from h9s.api.cluster.components import POLICIES_NOT_ENFORCED, SERVICE_PROXY_READY
+from h9s.api.network.client_addresses import OPTIONAL_FEATURE
 from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, CLIENT_ADDRESS_OPTIONAL, KEEP
 from h9s.kubelet.network.nftables_rules import TUNNEL_MARK
 from h9s.proxy.client_paths import paths_of
@@ -47,11 +48,18 @@ def test_clients_get_only_endpoints_that_see_their_addresses():
 
 def test_a_service_that_may_do_without_the_addresses_loses_no_endpoint():
     state, web = ProxyState(["n1"]), service(type="NodePort")
-    web.metadata.annotations.update({CLIENT_ADDRESS: KEEP, CLIENT_ADDRESS_OPTIONAL: "true"})
+    web.metadata.annotations[CLIENT_ADDRESS_OPTIONAL] = "true"
     state.service_changed(None, web)
     state.slice_changed(None, endpoint_slice(endpoint("10.244.2.5", "n2")))
     state.node_changed(None, networked_node(1))
+    # A node of 0.4.0 has no end of the tunnel for such a Service.
     state.node_changed(None, other := networked_node(2))
+    (rules,) = state.take_changes().services.values()
+    assert not rules.keeps_client_address
+    assert all(each.external.endpoints for each in rules.frontends)
+
+    other.status.declared_features.append(OPTIONAL_FEATURE)
+    state.node_changed(None, other)
     (rules,) = state.take_changes().services.values()
     assert (rules.keeps_client_address, rules.client_warning) == (True, "")
 

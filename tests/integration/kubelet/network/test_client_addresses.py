@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack, closing, suppress
 import pytest
 
 from h9s._pb import core_pb2, network_pb2
+from h9s.api.network.client_addresses import OPTIONAL_FEATURE
 from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, CLIENT_ADDRESS_OPTIONAL, KEEP
 from h9s.network import wireguard
 from h9s.network.namespaces import run_inside
@@ -91,7 +92,7 @@ class Site:
             published.status.load_balancer.ingress.add(ip=each)
         network = network_pb2.ClusterNetwork(spec=network_pb2.ClusterNetworkSpec(transport=node.transport))
         network.spec.pod_cidr, network.spec.service_cidr = str(RANGES.pods), str(RANGES.services)
-        published.metadata.annotations[CLIENT_ADDRESS] = KEEP if keep else ""
+        published.metadata.annotations[CLIENT_ADDRESS] = KEEP if keep and not optional else ""
         published.metadata.annotations[CLIENT_ADDRESS_OPTIONAL] = str(optional).lower()
         for proxy in self.proxies:
             proxy.state.network_changed(None, network)
@@ -111,6 +112,7 @@ def node_object(node):
     made.metadata.name, made.spec.pod_cidr = node.name, str(node.pods)
     made.status.addresses.add(type="InternalIP", address=str(node.address))
     made.status.conditions.add(type="NetworkUnavailable", status="False")
+    made.status.declared_features.append(OPTIONAL_FEATURE)
     return made
 
 

@@ -152,3 +152,8 @@ def test_a_proxy_on_the_host_network_declares_the_ports_that_are_known(command, 
     text = f"services: {{web: {{image: traefik, network_mode: host, {SOCKET}, command: '{command}'}}}}"
     (container,) = Converted(text, flags=CLUSTER).template()["spec"]["containers"]
     assert [each["hostPort"] for each in container.get("ports", ())] == ports
+
+
+def test_only_a_proxy_gets_the_annotation_for_which_the_last_release_refuses_clients():
+    published = Converted(web("ports: ['80:80']")).one("Service", "web-published")
+    assert published["metadata"]["annotations"] == {"h9s.io/client-address-optional": "true"}
