@@ -20,7 +20,12 @@ from h9s.api.network.services import (
     load_balancer_address,
     uses_builtin_load_balancer,
 )
-from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, keeps_client_address
+from h9s.api.stacks.stack_labels import (
+    CLIENT_ADDRESS,
+    CLIENT_ADDRESS_OPTIONAL,
+    keeps_client_address,
+    requires_client_address,
+)
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.errors import RefusedError
 
@@ -46,7 +51,8 @@ def warnings(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) -> Itera
     """Yield warnings about what happens to the existing load balancers when the cluster gets its first pool,
     and about a Service on which the annotation `CLIENT_ADDRESS` has no effect."""
     if isinstance(new, Service) and keeps_client_address(new) and not _annotation_has_effect(new):
-        yield f"{CLIENT_ADDRESS} applies only to node ports, load balancers and externalIPs"
+        annotation = CLIENT_ADDRESS if requires_client_address(new) else CLIENT_ADDRESS_OPTIONAL
+        yield f"{annotation} applies only to node ports, load balancers and externalIPs"
     if not isinstance(new, ClusterNetwork) or not isinstance(old, ClusterNetwork):
         return
     if old.spec.load_balancer_addresses or not new.spec.load_balancer_addresses:

@@ -50,10 +50,12 @@ async def ask_nodes(
         answer.node_name = node.metadata.name
         return answer
 
-    with_docker = (
-        each for each in nodes if each.status.node_info.container_runtime_version.startswith("docker:")
-    )
-    return list(await asyncio.gather(*map(ask, with_docker)))
+    return list(await asyncio.gather(*map(ask, filter(has_docker, nodes))))
+
+
+def has_docker(node: Node) -> bool:
+    """Return whether the node runs its pods with Docker."""
+    return node.status.node_info.container_runtime_version.startswith("docker:")
 
 
 def pod_that_sees_machine() -> Pod:

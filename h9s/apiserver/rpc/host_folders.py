@@ -103,10 +103,13 @@ class HostFoldersService(Service, host_folders_pb2_grpc.HostFoldersServicer):
         await self.authorize(caller, creation, context)
         docker_search.require_valid(request)
         view = await self.current_view(context)
+        nodes = list(DecodedObjects(Node).at(view))
+        if not any(map(docker_search.has_docker, nodes)):
+            return FindInDockerResponse()
         is_confined = not await self._may_see_machines(request.namespace, caller, view, context)
         question = docker_search.narrowed(request) if is_confined else request
-        answers = await docker_search.ask_nodes(self.channels, DecodedObjects(Node).at(view), question)
-        if answers and is_confined:
+        answers = await docker_search.ask_nodes(self.channels, nodes, question)
+        if is_confined:
             answers = docker_search.without_details(answers)
         return FindInDockerResponse(nodes=answers)
 
