@@ -119,7 +119,7 @@ def volume_of_claim(spec: core_pb2.PodSpec, claim: str) -> str:
     return next(names, "") if claim else ""
 
 
-def is_of_companion(pod: core_pb2.Pod, volume: core_pb2.Volume) -> bool:
+def is_of_companion(pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> bool:
     """Return whether the pod has the volume only to stay with its localhost group, and never touches it."""
     return LOCALHOST_GROUP in pod.metadata.labels and volume.name.startswith(GROUP_VOLUME)
 
