@@ -66,7 +66,7 @@ class Project:
 
     - `file_variables` of a service replaces `env_file`, and holds the variables from those files.
     - `local` marks a bind mount of the user's own files, rather than a node's. It is "home" if the path began
-      with `~`, and otherwise True.
+      with `~`, "host" if it is absolute and named in `--copy-files`, and otherwise True.
     - `environment_value` of a config or secret is the value of the variable that its `environment` names.
     """
 

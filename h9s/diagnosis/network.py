@@ -131,8 +131,8 @@ def _without_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
 
 
 def _of_stopped_service_or_job(service: Service, snapshot: Snapshot) -> Verdict | None:
-    """Return a verdict if the Service belongs to a stack's service that is stopped or is a Job. These have a
-    Service too, and it is normal that it has no endpoints."""
+    """Return a verdict if the Service belongs to a stack's service that is stopped, has completed or is a
+    Job. These have a Service too, and it is normal that it has no endpoints."""
     namespace = service.metadata.namespace
     members: list[Replicated | Job] = []
     if stack_labels.STACK_LABEL in service.spec.selector:
@@ -144,6 +144,8 @@ def _of_stopped_service_or_job(service: Service, snapshot: Snapshot) -> Verdict 
                 return Verdict("idle", State.STOPPED, "the service behind it was stopped").through(each)
             if isinstance(each, Job):
                 return Verdict("idle", _NO_ENDPOINTS, "the job behind it is not running").through(each)
+            if 0 < counts_of(each).wanted <= len(stack_labels.ended_pods(each.status.conditions)):
+                return Verdict("idle", _NO_ENDPOINTS, "the service behind it has completed").through(each)
     return None
 
 

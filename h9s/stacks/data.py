@@ -4,7 +4,8 @@ A *place* is where a container keeps data: a claim or a folder in it, an SMB sha
 that it writes to. Places are compared container by container, since services can share a pod.
 
 1. A deploy is refused if a container that stays would no longer have a place, nor a folder above it.
-2. That does not hold for a claim of the stack that has no volume yet, or that is a read-only copy.
+2. That does not hold for a claim of the stack that has no volume yet, or that is a read-only copy. Nor
+   does it hold for a file that `--copy-files` copies while its service is stopped.
 
 An *unnamed volume* is a volume without a name in the file, or a VOLUME of the image. A workload with the
 annotation `IMAGE_VOLUMES` *keeps* these in a claim. Any other workload loses them with its pods.
@@ -16,7 +17,7 @@ annotation `IMAGE_VOLUMES` *keeps* these in a claim. Any other workload loses th
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import TypeAlias
 
@@ -32,7 +33,7 @@ from h9s.api.volumes import smb
 from h9s.api.workloads import pods
 from h9s.diagnosis.verdict import listed
 from h9s.errors import RefusedError
-from h9s.stacks.members import Workload, service_of
+from h9s.stacks.members import Workload, service_of, stack_of
 
 ADVICE = "`howbectl stack deploy --unmount-volumes` continues anyway"
 
@@ -46,8 +47,11 @@ _Claims: TypeAlias = Mapping[str, PersistentVolumeClaim]
 # -- places
 
 
-def require_data_kept(members: Sequence[ApiObject], manifests: Sequence[ApiObject]) -> None:
-    """Raise RefusedError if a service that is in both would no longer have a place that may hold data."""
+def require_data_kept(
+    members: Sequence[ApiObject], manifests: Sequence[ApiObject], copied_files: Collection[str] = ()
+) -> None:
+    """Raise RefusedError if a service that is in both would no longer have a place that may hold data.
+    `copied_files` are the files of the machine that the deploy copies into the stack."""
     claims = _claims_by_name(members)
     before = _places_by_container(members, claims)
     after = _places_by_container(manifests, claims)
@@ -57,11 +61,24 @@ def require_data_kept(members: Sequence[ApiObject], manifests: Sequence[ApiObjec
             continue
         for place in sorted(places):
             is_kept = any(place.is_relative_to(other) for other in after[container])
-            if not is_kept and _may_hold_data(place, claims):
+            if not is_kept and str(place) in copied_files:
+                _require_stopped(members, container, place)
+            elif not is_kept and _may_hold_data(place, claims):
                 losses.append(f"service {container} would lose {_describe(place, claims)}")
     if losses:
         ending = f"Nothing was changed. Put it back into the file; or {ADVICE}, and deletes no data"
         raise RefusedError("\n".join([*losses, ending]))
+
+
+def _require_stopped(members: Sequence[ApiObject], container: str, file: _Place) -> None:
+    for workload in members:
+        if not isinstance(workload, Workload) or is_stopped(workload):
+            continue
+        if any(each.name == container for each in _containers(workload)):
+            raise RefusedError(
+                f"service {container} could still write to {file} after it was copied. Nothing was changed:"
+                f" first run `howbectl stack stop {stack_of(workload)} -n {workload.metadata.namespace}`"
+            )
 
 
 def _places_by_container(objects: Sequence[ApiObject], claims: _Claims) -> dict[str, set[_Place]]:

@@ -141,6 +141,24 @@ async def test_a_second_push_names_what_stays_or_replaces_it(project, tmp_path):
     await until(seen)
 
 
+async def test_a_written_file_of_the_host_becomes_a_volume_once_its_service_is_stopped(project, tmp_path):
+    (file := tmp_path / "acme.json").write_text("first\n")
+    app, option = f"image: {BUSYBOX}, volumes: ['{file}:/acme.json']", f"--copy-files={file}"
+    await project.up(app=app)
+    await project.shell("app", "echo second >>/acme.json")
+    assert "first run `howbectl stack stop" in (await project.deploy(option, app=app)).err
+
+    await project.howbectl.ok("stack", "stop", project.name)
+    await project.up(option, app=app)
+    await project.shell("app", "echo third >>/acme.json")
+    assert file.read_text().split() == ["first", "second"]
+
+    file.unlink()
+    await project.up(app=app)
+    await project.howbectl.ok("stack", "redeploy", project.name)
+    assert (await project.shell("app", "cat /acme.json")).split() == ["first", "second", "third"]
+
+
 async def test_a_fresh_clone_runs_after_the_steps_that_the_check_lists(project, tmp_path):
     (tmp_path / "data").mkdir()
     (tmp_path / "data/text").write_text("given\n")

@@ -49,6 +49,8 @@ CONTENT, PENDING = "h9s.io/content", "pending"
 PARTIAL = "partial"
 #: On a claim: the folder that `stack import` copies into it. It is removed when the copy is complete.
 IMPORTING = "h9s.io/importing"
+#: On a claim: the Compose project that has gone back to Docker, whose volume may be newer by now.
+GIVEN_BACK = "h9s.io/given-back"
 #: On a claim: `true` if it stands for a single file, which it has under the name `file`.
 IS_FILE, FILE = "h9s.io/is-file", "file"
 

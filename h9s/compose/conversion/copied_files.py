@@ -1,7 +1,8 @@
 """Lets single files of the host travel with the stack, for `stack deploy --copy-files`.
 
 A mount with an absolute path names a file of a node. For the paths in this option, it names a file of the
-user instead, as `./file:ro` does. So the file goes into a Secret, and is stored with the revision.
+user instead, as `./file` does. So a read-only file goes into a Secret, and is stored with the revision. A
+writable one gets a claim, which starts with its content.
 
 The file is read from the project's source like any other. A gateway therefore finds only the stored copy, and
 a sync finds nothing outside its repository.
@@ -10,7 +11,7 @@ a sync finds nothing outside its repository.
 from __future__ import annotations
 
 import copy
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -44,13 +45,18 @@ def with_copied_files(project: Project, paths: Collection[str]) -> Project:
             project.warnings.append(f"--copy-files {path} has no effect: no active service mounts it")
             continue
         try:
-            _require_read_only_mount(project, path, binds)
-            _require_small_file(Path(path))
+            _require_mount(path, binds)
+            _require_file(Path(path), is_written=_is_written(project, binds[path]))
         except InvalidError as error:
             raise InvalidError(f"--copy-files {path}: {error.message}. {_ADVICE}") from error
+        if _is_written(project, binds[path]):
+            project.warnings.append(
+                f"--copy-files {path}: it is mounted writable, so a volume takes its place, and the file is"
+                " copied only once. Mount it with :ro if each deploy should copy it"
+            )
         for _, entry in binds[path]:
             entry["source"] = path
-            entry.setdefault("local", True)
+            entry.setdefault("local", "host")
     return project
 
 
@@ -64,20 +70,23 @@ def _binds_by_path(project: Project) -> dict[str, list[tuple[str, Model]]]:
     return binds
 
 
-def _require_read_only_mount(project: Project, path: str, binds: dict[str, list[tuple[str, Model]]]) -> None:
+def _require_mount(path: str, binds: dict[str, list[tuple[str, Model]]]) -> None:
     if not path.startswith("/"):
         raise InvalidError("it is not an absolute path. Files with relative paths are copied anyway")
     if path not in binds:
         raise InvalidError(f"no service mounts this path{suggestion(path, binds)}")
-    for service, entry in binds[path]:
-        if not Keys(entry, ("services", service, "volumes"), project.places).boolean("read_only"):
-            raise InvalidError(f"service {service} may write to it, but a copy is read-only: add :ro")
 
 
-def _require_small_file(path: Path) -> None:
+def _is_written(project: Project, binds: Sequence[tuple[str, Model]]) -> bool:
+    mounts = (Keys(entry, ("services", service, "volumes"), project.places) for service, entry in binds)
+    return not all(mount.boolean("read_only") for mount in mounts)
+
+
+def _require_file(path: Path, *, is_written: bool) -> None:
     if files.disk().is_folder(path):
         raise InvalidError("it is a folder, which `howbectl volume move` can turn into a volume")
     if files.is_special(path):
         raise InvalidError("it is a socket, a device or a pipe, which cannot be copied")
-    # This refuses a file that is missing, unreadable or too large.
-    files.read_bytes(path)
+    if not is_written:
+        # This refuses a file that is missing, unreadable or too large.
+        files.read_bytes(path)

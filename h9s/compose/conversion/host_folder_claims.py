@@ -226,7 +226,10 @@ class Folders:
         return annotations.get(stack_volumes.FOLDER, folder.name) == folder.name
 
     def _name(self, path: Path, entry: Model) -> str:
-        """Return the path as `Folder.name` has it: relative to the home folder or to the project."""
+        """Return the path as `Folder.name` has it: relative to the home folder or to the project, unless it
+        was written as an absolute one."""
+        if entry["local"] == "host":
+            return str(path)
         if entry["local"] == "home":
             return f"~/{os.path.relpath(path, files.SOURCE.get().expand_home('~'))}"
         return os.path.relpath(path, self._project.directory)

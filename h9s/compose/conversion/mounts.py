@@ -133,6 +133,10 @@ def _bind(service: Service, entry: Keys, target: str, folders: Folders, *, read_
     if entry.take("local"):
         path = Path(source)
         if folders.is_new(path) and not files.disk().exists(path):
+            if entry.peek("local") == "host":
+                raise entry.error(
+                    "", f"{source} does not exist here: use --copy-files on the machine that has it"
+                )
             if path in folders.missing_files and not must_exist:
                 _missing_file(service, entry, target, folders, read_only=read_only)
                 return

@@ -224,7 +224,7 @@ class _Attempt:
         warn_of_conversion(wanted.converted.conversion, reporter)
         self.volumes.require_files(wanted.converted.conversion)
         if not self.request.is_import:
-            self.volumes.require_no_partial_import(wanted.converted.conversion)
+            self.volumes.require_finished_imports(wanted.converted.conversion)
 
         async def try_out(plan: DeployPlan) -> tuple[DeployPlan, PendingRevision | NoRevision]:
             await self._require_unchanged(plan.steps)

@@ -51,8 +51,9 @@ async def make_plan(
     for manifest, current in zip(manifests, named, strict=True):
         if _has_other_content(manifest, current):
             raise OvertakenError(stack)
+    copied_files = copied_paths(wanted.converted.conversion.record.options)
     if not request.unmount_volumes:
-        data.require_data_kept(members, manifests)
+        data.require_data_kept(members, manifests, copied_files)
 
     # These services stay although they are not converted, also with `prune`.
     inactive = set(request.rollback.revision.orphans if request.rollback else request.project.inactive)
@@ -60,7 +61,7 @@ async def make_plan(
     in_use = existing.pods_in_use()
     folders = HostFolders(stack, manifests, members, in_use, staying)
     ties = await folders.tie(client, may_lose=request.unmount_volumes)
-    ties.steps += await folders.untie(client, copied_paths(wanted.converted.conversion.record.options))
+    ties.steps += await folders.untie(client, copied_files)
 
     changed = {each.name for each in before.gap if each.change is Change.CHANGED}
     present = Present(

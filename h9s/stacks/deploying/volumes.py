@@ -63,17 +63,26 @@ class StackVolumes:
                     " in a folder that has them"
                 )
 
-    def require_no_partial_import(self, conversion: Conversion) -> None:
-        """Raise RefusedError if the stack would start on a claim that an import has only begun to fill."""
+    def require_finished_imports(self, conversion: Conversion) -> None:
+        """Raise RefusedError if the stack would start on a claim that an import has only begun to fill, or
+        that has been left behind when its project went back to Docker."""
         workloads = [each for each in conversion.objects if isinstance(each, Workload)]
         mounted = {name for workload in workloads for name in claims_of(workload)}
         for name, claim in sorted(self.claims.items()):
-            source = claim.metadata.annotations.get(stack_volumes.IMPORTING)
-            if source and (name in mounted or stack_of(claim) == self.stack.name):
+            if name not in mounted and stack_of(claim) != self.stack.name:
+                continue
+            target = f"-n {self.stack.namespace} pvc/{name}"
+            if source := claim.metadata.annotations.get(stack_volumes.IMPORTING):
                 raise RefusedError(
                     f"an import has copied only a part of {source} into the claim {name}. Run `howbectl stack"
-                    f" import` again, or delete the claim with `howbectl delete -n {self.stack.namespace}"
-                    f" pvc/{name}`"
+                    f" import` again, or delete the claim with `howbectl delete {target}`"
+                )
+            if project := claim.metadata.annotations.get(stack_volumes.GIVEN_BACK):
+                raise RefusedError(
+                    f"the claim {name} lacks what the project {project} has written since it went back to"
+                    f" Docker. To get that, run `howbectl stack import --replace-volumes {project}` while its"
+                    f" containers exist. To use the claim as it is, run `howbectl annotate {target}"
+                    f" {stack_volumes.GIVEN_BACK}-`"
                 )
 
     def _needs_push(self, folder: Folder) -> bool:

@@ -3,7 +3,7 @@
 A deploy ties a service with one pod to the machine that has its host paths (`stacks/host_folders`). What can
 be done about such a path depends on what it is, and on who else mounts it:
 
-1. A single file that is only read can travel with the stack. Any other file, and a socket, stays.
+1. A single file can travel with the stack, unless it passes data between stacks. A socket stays.
 2. A folder can be moved into a replicated volume if only services of its stack mount it, each with one pod.
 3. It can also be moved if the other stacks only look on, as a backup or an editor does, and mount a folder
    above it. They no longer see its files then.
@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
@@ -37,6 +37,7 @@ from h9s.stacks.installation.findings import (
     COPY_FILES,
     MOVE_FOLDER,
     MOVE_VOLUME,
+    STOP,
     Candidate,
     Circumstances,
     Remedy,
@@ -163,6 +164,8 @@ def find_data_ties(candidates: Sequence[Candidate], circumstances: Circumstances
                 _judge_many_pods(mount)
         to_copy = []
         for mount in _outermost(with_one_pod):
+            if mount.path in circumstances.adopted_folders:
+                continue
             if _is_socket(mount.path):
                 cause = f"it talks to a program of its machine through {mount.path}"
                 candidate.tie(mount.key, cause, "connect over the network instead")
@@ -171,7 +174,8 @@ def find_data_ties(candidates: Sequence[Candidate], circumstances: Circumstances
             elif _can_travel(mount, all_mounts):
                 to_copy.append(mount.path)
         if to_copy:
-            _offer_copy(candidate, to_copy, circumstances.copied_files.get(candidate.stack.name, ()))
+            written = {each.path for each in with_one_pod if each.is_written}
+            _offer_copy(candidate, to_copy, written, circumstances.copied_files.get(candidate.stack.name, ()))
         if not circumstances.has_replicated_storage:
             _offer_volume_moves(candidate)
 
@@ -216,15 +220,15 @@ def _judge_many_pods(mount: _Mount) -> None:
 def _can_travel(mount: _Mount, all_mounts: _Mounts) -> bool:
     """Return whether a single file can be copied. If not, record why."""
     writers = [each for each in all_mounts.inside(mount.path) if each.is_written]
-    if any(each.candidate is mount.candidate for each in writers):
-        name = PurePosixPath(mount.path).name
+    is_written = any(each.candidate is mount.candidate for each in writers)
+    if is_written and (others := {each.stack for each in all_mounts.inside(mount.path)} - {mount.stack}):
+        cause = f"it shares the file {mount.path} with {_stacks(others)}, and a volume belongs to one stack"
         mount.candidate.tie(
-            mount.key,
-            f"it may write to the file {mount.path}, and a single file cannot be moved",
-            f"if it writes to it, put the file into the project and mount it as ./{name}, which becomes a"
-            " volume. If it only reads it, add :ro",
+            mount.key, cause, f"make them one stack, or {_USE_A_SHARE}. If they only read it, add :ro"
         )
         return False
+    if is_written:
+        return True
     if files.disk().exists(mount.path) and files.disk().status(mount.path).st_size > files.MAX_BYTES:
         cause = f"the file {mount.path} is too large to travel with the stack"
         mount.candidate.tie(mount.key, cause, "mount its folder, or a file in the project")
@@ -314,14 +318,25 @@ def _move(mount: _Mount, hide_from: Sequence[str], backups: set[str], *, is_writ
     )
 
 
-def _offer_copy(candidate: Candidate, paths: Sequence[str], chosen: Sequence[str]) -> None:
+def _offer_copy(
+    candidate: Candidate, paths: Sequence[str], written: Collection[str], chosen: Sequence[str]
+) -> None:
     stack = candidate.stack
     words = [*candidate.deploy_words, "--copy-files", ",".join([*chosen, *paths]), stack.name]
-    consequence = f"a change to {', '.join(paths)} reaches the stack only with its next deploy"
+    consequences, remedies = [], []
+    if read_only := [path for path in paths if path not in written]:
+        consequences.append(f"a change to {', '.join(read_only)} reaches the stack only with its next deploy")
+    if writable := [path for path in paths if path in written]:
+        consequences.append(
+            f"a volume takes the place of {', '.join(writable)}, and the original no longer changes"
+        )
+        stop = shlex.join(["howbectl", "stack", "stop", stack.name])
+        remedies.append(Remedy(STOP, stack.name, stack.namespace, tuple(writable), stop))
     if not all(map(files.disk().exists, paths)):
-        consequence += "; deploy on a machine that has the files"
-    remedy = Remedy(COPY_FILES, stack.name, stack.namespace, tuple(paths), shlex.join(words), (), consequence)
-    candidate.findings.remedies.insert(0, remedy)
+        consequences.append("deploy on a machine that has the files")
+    command, consequence = shlex.join(words), "; ".join(consequences)
+    remedies.append(Remedy(COPY_FILES, stack.name, stack.namespace, tuple(paths), command, (), consequence))
+    candidate.findings.remedies[:0] = remedies
 
 
 def _offer_volume_moves(candidate: Candidate) -> None:

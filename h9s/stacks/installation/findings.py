@@ -15,7 +15,7 @@ from h9s.stacks.installation.dependencies import Member
 from h9s.stacks.members import Stack, Workload, services_in
 
 #: The kinds of remedies, in the order in which to apply them.
-COPY_FILES, MOVE_FOLDER, MOVE_VOLUME = "copy-files", "move-folder", "move-volume"
+STOP, COPY_FILES, MOVE_FOLDER, MOVE_VOLUME = "stop", "copy-files", "move-folder", "move-volume"
 
 
 @dataclass(frozen=True)
@@ -30,6 +30,8 @@ class Circumstances:
     copied_files: Mapping[str, Sequence[str]] = field(default_factory=dict)
     #: The paths at and below which all machines have the same files.
     shared_paths: Collection[str] = ()
+    #: The host folders whose files are in replicated volumes.
+    adopted_folders: Collection[str] = ()
     #: The types of this machine's file systems, by mount point.
     file_systems: Mapping[str, str] = field(default_factory=own_file_systems)
 
@@ -48,7 +50,7 @@ class Tie:
 class Remedy:
     """A command that frees a stack from its machine, to be run after all stacks have been deployed."""
 
-    #: One of COPY_FILES, MOVE_FOLDER and MOVE_VOLUME.
+    #: One of STOP, COPY_FILES, MOVE_FOLDER and MOVE_VOLUME.
     kind: str
     stack: str
     namespace: str

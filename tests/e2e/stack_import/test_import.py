@@ -10,6 +10,7 @@ import pytest
 from cluster.registry import running_registry
 from tests.e2e.stack_import.support import BUSYBOX, LONG, ledger, sleeper
 from tests.e2e.stack_import.support import host as host
+from tests.e2e.support import until
 
 pytestmark = pytest.mark.docker
 
@@ -83,7 +84,7 @@ async def check_the_project_goes_back(host, name):
 
     said = await host.imported("--undo", name)
 
-    assert f"is only in the claim db-data: `howbectl volume pull -n {name} db-data FOLDER`" in said
+    assert "is only in these claims: db-data, db-volumes, file-single-db, folder-data, " in said
     assert (await host.howbectl.json("get", "pods", "-n", name))["items"] == []
     assert host.state(name, "db") == host.state(name, "web") == ("running", "always")
     await host.until_counting(name, "db", beyond=at_import)
@@ -92,6 +93,8 @@ async def check_the_project_goes_back(host, name):
 
 
 async def check_a_second_import_overwrites_the_claims_only_if_asked(host, name):
+    plain = await host.howbectl.run("stack", "deploy", "-c", str(host.folder / name / "compose.yaml"), name)
+    assert "has written since it went back to Docker" in plain.err
     refused = await host.run_import("--yes", name)
     assert refused.code == 1
     assert "the claim db-data exists already" in refused.out
@@ -100,6 +103,7 @@ async def check_a_second_import_overwrites_the_claims_only_if_asked(host, name):
 
     await host.assert_nothing_lost(name, "db", *FILES)
     assert "later" not in await host.shell(name, "db", "ls /named")
+    await check_a_plain_deploy_changes_nothing(host, name)
 
 
 async def test_files_that_do_not_reproduce_the_containers_are_refused_with_each_difference(host, monkeypatch):
@@ -257,10 +261,26 @@ async def test_containers_that_have_run_since_the_last_copy_must_be_imported_ane
 
     assert refused.code == 1
     assert "have run since their data was copied" in refused.out
-    assert "is unfinished, and they may be down" in refused.out
     await host.imported("--undo", name)
     await host.imported("--replace-volumes", name)
     await host.assert_nothing_lost(name, "db", "/data/rows")
+
+
+async def test_a_completed_service_is_healthy_and_a_removed_stack_does_not_count_as_imported(host):
+    name = await host.up("app", services={"web": sleeper(), "migrate": {"image": BUSYBOX, "command": "true"}})
+    host.container(name, "migrate").wait()
+
+    assert "service migrate has ended under Docker" in await host.imported(name)
+
+    async def not_completed():
+        said = (await host.howbectl.run("why", "-n", name, f"stack/{name}")).out
+        return "" if "1/1 completed" in said and said.splitlines()[0].endswith(": Up") else said
+
+    await until(not_completed, "a healthy stack")
+    await host.howbectl.ok("stack", "rm", name)
+    assert "which has been removed since" in (await host.run_import("--dry-run", name)).out
+    await host.imported("--undo", name)
+    assert host.state(name, "web") == ("running", "always")
 
 
 async def test_another_writer_of_a_volume_is_refused_and_a_reader_is_named(host):

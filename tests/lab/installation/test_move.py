@@ -48,6 +48,7 @@ def test_an_installation_is_imported_and_outlives_its_old_machine(site, tmp_path
     with ledger.writing():
         check_the_import_changes_no_answer(site, visitor, ledger, discovered)
         assert site.run(CHECKSUMS) == files
+        check_an_old_container_that_runs_again_is_named(site)
         visitor.at = site.virtual_address
         check_nothing_runs_twice_after_a_reboot(site, visitor, ledger)
         await_no_single_point_of_failure(site)
@@ -106,6 +107,17 @@ def check_the_import_changes_no_answer(site, visitor, ledger, discovered):
     visitor.await_answers()
     check_the_second_proxy(site, visitor)
     assert visitor.discovered() == discovered
+
+
+def check_an_old_container_that_runs_again_is_named(site):
+    def naming():
+        commands = ("howbectl why -n whoami stack/whoami", "h9s doctor")
+        return ["whoami-whoami-1" in site.run(f"{command} || true") for command in commands]
+
+    site.run("docker start whoami-whoami-1")
+    await_equal(naming, [True, True])
+    site.run("docker stop whoami-whoami-1")
+    await_equal(naming, [False, False])
 
 
 def assert_no_old_container_runs(site):

@@ -68,7 +68,6 @@ def test_a_stack_that_needs_nothing_of_its_machine_survives(keys):
 @pytest.mark.parametrize(
     ("keys", "cause"),
     [
-        ({"volumes": ["/srv/a.json:/a.json"]}, "volumes[0]: it may write to the file /srv/a.json"),
         ({"volumes": ["/srv/app.sock:/s:ro"]}, "through /srv/app.sock"),
         ({"volumes": ["/run/mysqld:/run/mysqld"]}, "through /run/mysqld"),
         ({"volumes": ["/mnt:/mnt"]}, "other file systems are mounted in /mnt"),
@@ -203,7 +202,7 @@ def test_a_folder_stays_while_replicas_of_its_own_stack_mount_it():
     [
         ({}, "survives"),
         ({"volumes": [SOCKET, "/srv/acme:/acme"]}, "after-commands"),
-        ({"volumes": [SOCKET, "/srv/acme.json:/acme.json"]}, "tied"),
+        ({"devices": ["/dev/sda"], "volumes": [SOCKET]}, "tied"),
         ({"restart": "often"}, "tied"),
     ],
 )
@@ -261,6 +260,12 @@ def test_what_a_caller_knows_changes_the_verdict():
     assert result.survival.verdict == "survives"
     assert "all machines must mount" in result.survival.caveats[0]
     assert result.command.endswith(f"--copy-files {file} a")
+
+
+def test_a_backup_job_stays_tied_after_a_folder_below_it_was_adopted():
+    known = Circumstances(adopted_folders=["/srv/apps/notes"])
+    stacks = checked(known, notes=mounting("/srv/apps/notes:/d"), backup=mounting("/srv/apps:/source:ro"))
+    assert (stacks["notes"].survival.verdict, stacks["backup"].survival.verdict) == ("survives", "tied")
 
 
 def test_a_folder_with_a_disk_mounted_in_it_cannot_be_moved():
@@ -338,11 +343,16 @@ def test_the_settings_of_a_monitor_can_be_moved():
     assert survival["verdict"] == "after-commands"
 
 
-def test_the_advice_for_a_written_file_makes_the_stack_survive():
-    (tie,) = survival_of({"volumes": ["/srv/acme.json:/acme.json"]})["ties"]
-    assert "mount it as ./acme.json" in tie["advice"]
-    write({"a/acme.json": "{}"})
-    assert survival_of({"volumes": ["./acme.json:/acme.json"]})["verdict"] == "survives"
+def test_a_written_file_becomes_a_volume_while_its_stack_is_stopped():
+    assert commands(reported(a=mounting("/srv/acme.json:/acme.json"))["a"]) == [
+        "howbectl stack stop a",
+        "howbectl stack deploy -c a/compose.yaml --copy-files /srv/acme.json a",
+    ]
+
+
+def test_a_written_file_that_another_stack_reads_ties_both():
+    stacks = reported(a=mounting("/srv/acme.json:/acme.json"), b=mounting("/srv/acme.json:/acme.json:ro"))
+    assert verdicts(stacks) == {"a": "tied", "b": "tied"}
 
 
 def test_a_proxy_with_routes_in_its_database_survives_with_a_warning_about_addresses():

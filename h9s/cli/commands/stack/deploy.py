@@ -115,8 +115,8 @@ if TYPE_CHECKING:
     metavar="PATH,...",
     multiple=True,
     help=(
-        "Copy these files, which services mount read-only by their absolute paths, from this machine into the"
-        " stack. They then tie no service to a machine."
+        "Copy these files, which services mount by their absolute paths, from this machine into the stack."
+        " They then tie no service to a machine. A writable file becomes a volume."
     ),
 )
 @click.option(

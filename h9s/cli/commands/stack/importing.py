@@ -57,7 +57,7 @@ def _split(_context: click.Context, _option: click.Parameter, values: tuple[str,
     multiple=True,
     callback=_split,
     metavar="PATH,...",
-    help="Let these read-only files of the host travel with the stacks that mount them.",
+    help="Let these single files of the host travel with the stacks that mount them.",
 )
 @click.option(
     "--replace-volumes", is_flag=True, help="Overwrite claims that exist already, as after an --undo."

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING
 from h9s._pb.core_pb2 import Pod, PodSpec
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api import conditions
-from h9s.api.stacks.stack_volumes import CONTENT, IMPORTING
+from h9s.api.stacks.stack_volumes import CONTENT, GIVEN_BACK, IMPORTING
 from h9s.api.volumes import host_folders, replication, storage
 from h9s.api.workloads import pods
 from h9s.cli.cluster_status import format_size
@@ -40,7 +40,7 @@ from h9s.compose import Conversion, files
 from h9s.concurrency.bounded import gather_bounded
 from h9s.concurrency.threads import in_thread
 from h9s.errors import AlreadyExistsError, CommandError, H9sError, NotFoundError
-from h9s.files import disk_space, staging
+from h9s.files import disk_space
 from h9s.programs.runner import run_program, running
 from h9s.stacks.deploying.existing import read_claims
 from h9s.stacks.deploying.volumes import StackVolumes, as_applied, on_node
@@ -111,7 +111,9 @@ class Claims:
 
     async def mark_complete(self) -> None:
         """Let the stack use the claims."""
-        await gather_bounded(self._annotate(name, {IMPORTING: "", CONTENT: ""}) for name in self.data.claims)
+        await gather_bounded(
+            self._annotate(name, {IMPORTING: "", GIVEN_BACK: "", CONTENT: ""}) for name in self.data.claims
+        )
 
     async def note_fingerprints(self) -> None:
         """Record what the project's folders contain, so that a later deploy notices a change to them."""
@@ -267,6 +269,9 @@ def _transfer(claims: Claims, name: str, placement: PodSpec | None = None) -> Tr
 
 async def _run_pass(source: Path, home: Path, reserve_bytes: int, target: Path, *, is_last: bool) -> None:
     """Bring `target` up to date with the program in `files/staging.py`. Raises OSError."""
+    # That program needs Linux, and howbectl must load on other systems too.
+    from h9s.files import staging
+
     # The two zeros are the inodes that stay free, and the archives that are made of the copy.
     arguments = map(str, (source, home, reserve_bytes, 0, 0, target))
     async with running(

@@ -1,6 +1,6 @@
 """Gives imported projects back to Docker.
 
-1. The stacks are removed. Their volumes are kept.
+1. The stacks are removed. Their volumes are kept, and are marked so that no deploy takes them for current.
 2. When the last of their pods has ended, the old containers get their restart policies back, and those that
    were running are started.
 
@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING
 
 import click
@@ -20,7 +21,7 @@ from h9s._pb.apps_pb2 import ReplicaSet
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import Kind
-from h9s.api.stacks.stack_volumes import IMPORTING
+from h9s.api.stacks.stack_volumes import GIVEN_BACK, IMPORTING
 from h9s.api.volumes import host_folders, storage
 from h9s.api.workloads.pods import is_on_lost_node, is_terminal
 from h9s.cli.errors import print_warning
@@ -28,10 +29,11 @@ from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.waiting import waiting_for
 from h9s.cli.stacks.importing.engine import Engine
 from h9s.cli.stacks.importing.records import OldContainer, Phase, Record, Records
+from h9s.client.objects.updates import read_merge_write
 from h9s.diagnosis.verdict import listed
 from h9s.errors import CommandError, H9sError
 from h9s.stacks.deploying.existing import read_claims
-from h9s.stacks.members import WORKLOAD_KINDS, is_data, read_members
+from h9s.stacks.members import WORKLOAD_KINDS, is_data, read_members, stack_of
 from h9s.stacks.removal import remove_stack_in_batches
 from h9s.stacks.syncs import sync_warnings
 from h9s.syntax.control_characters import printable
@@ -102,11 +104,21 @@ class WayBack:
         else:
             lines.append("its containers run again, with the images and settings that they had")
         if record.phase is not Phase.STOPPING:
-            lines += await self._fate_of_data(record)
+            lines += _fate_of_data(record, await read_claims(self.client, record.deployed))
         return lines
 
-    async def _fate_of_data(self, record: Record) -> list[str]:
-        return list(_fate_of_claims(await read_claims(self.client, record.deployed)))
+    async def _give_up_claims(self, record: Record) -> list[str]:
+        """Keep later deploys from starting on the claims unawares. Return what becomes of their data."""
+        claims = await read_claims(self.client, record.deployed)
+
+        async def mark(claim: PersistentVolumeClaim) -> None:
+            claim.metadata.annotations[GIVEN_BACK] = record.project
+            await self.client.update(claim)
+
+        for name in _used_claims(record, claims):
+            read = partial(self.client.get, PersistentVolumeClaim, name, record.namespace)
+            await read_merge_write(self.client, read, mark)
+        return list(_fate_of_data(record, claims))
 
     async def go(self, projects: Sequence[str]) -> None:
         """Give these projects back to Docker. If that fails, the error says how to try again."""
@@ -140,7 +152,7 @@ class WayBack:
                 )
         for record in deployed:
             await self._wait_for_last_pod(record)
-        fates = {each.project: await self._fate_of_data(each) for each in deployed}
+        fates = {each.project: await self._give_up_claims(each) for each in deployed}
         problems = []
         for record in records:
             own_problems = await self._start_containers(record)
@@ -195,17 +207,28 @@ class WayBack:
             await self.engine.start(container)
 
 
-def _fate_of_claims(claims: Mapping[str, PersistentVolumeClaim]) -> Iterator[str]:
-    """Yield what becomes of the data that the stack has written."""
+def _used_claims(record: Record, claims: Mapping[str, PersistentVolumeClaim]) -> list[str]:
+    """Return the claims that may have data which the stack has written."""
+    used = []
     for name, claim in sorted(claims.items()):
         is_share = storage.declared_class(claim) == ""
-        if host_folders.is_tie(claim):
+        is_own = stack_of(claim) == record.stack and is_data(claim) and not is_share
+        was_filled = IMPORTING not in claim.metadata.annotations
+        if (is_own or name in record.claims) and was_filled and not host_folders.is_tie(claim):
+            used.append(name)
+    return used
+
+
+def _fate_of_data(record: Record, claims: Mapping[str, PersistentVolumeClaim]) -> Iterator[str]:
+    """Yield what becomes of the data that the stack has written."""
+    for claim in claims.values():
+        if host_folders.is_tie(claim) and stack_of(claim) == record.stack:
             yield f"{host_folders.folder_of(claim)} has all that the stack has written there"
-        elif is_data(claim) and not is_share and IMPORTING not in claim.metadata.annotations:
-            yield (
-                f"Docker has the data from before the import. What the stack has written since is only in the"
-                f" claim {name}: `howbectl volume pull -n {claim.metadata.namespace} {name} FOLDER` gets it"
-            )
+    if used := _used_claims(record, claims):
+        yield (
+            "Docker has the data from before the import. What the stack has written since is only in these"
+            f" claims: {', '.join(used)}. `howbectl volume pull -n {record.namespace} CLAIM FOLDER` gets it"
+        )
 
 
 def _say(text: str) -> None:

@@ -149,7 +149,9 @@ class Move:
                 )
             )
         stack = plan.request.stack
-        return Record(plan.name, stack.name, stack.namespace, phase, old, self.group.names)
+        return Record(
+            plan.name, stack.name, stack.namespace, phase, old, self.group.names, list(plan.data.claims)
+        )
 
     async def _stop(self, plan: ProjectPlan) -> None:
         """Stop each service after those that depend on it, as Compose does."""

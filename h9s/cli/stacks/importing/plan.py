@@ -37,7 +37,7 @@ from h9s.errors import CommandError, H9sError
 from h9s.stacks.installation.check import Checked, check_installation
 from h9s.stacks.installation.findings import Circumstances
 from h9s.stacks.installation.search import Found
-from h9s.stacks.members import Stack, list_labelled, plain_name
+from h9s.stacks.members import WORKLOAD_KINDS, Stack, list_labelled, plain_name, read_members
 from h9s.stacks.ports import claims
 from h9s.syntax.suggestions import suggestion
 
@@ -91,8 +91,8 @@ class Group:
     def halfway(self) -> str:
         """What to tell the user while the group is between Docker and the cluster."""
         return (
-            f"the import of {listed(self.names)} is unfinished, and they may be down. Run the command again"
-            f" to go on, or `howbectl stack import --undo {' '.join(self.names)}` to go back"
+            f"the import of {listed(self.names)} is unfinished, so services may be down. Run the command"
+            f" again to go on, or `howbectl stack import --undo {' '.join(self.names)}` to go back"
         )
 
 
@@ -114,13 +114,13 @@ async def make_plan(client: Client, engine: Engine, records: Mapping[str, Record
     nodes = (await client.list(Node)).items
     own_nodes = _own_nodes(nodes)
     classes = (await client.list(StorageClass)).items
-    machine = _Machine(await engine.containers(), records, wishes)
+    machine = _Machine(await engine.containers(), records, await _removed(client, records), wishes)
     planner = Planner(
         client,
         engine,
         own_nodes,
         machine.containers,
-        await _replication(client, classes, wishes),
+        await _replication(client, classes, own_nodes[0], wishes),
         wishes.replace_volumes,
         wishes.timeout,
     )
@@ -147,7 +147,7 @@ async def make_plan(client: Client, engine: Engine, records: Mapping[str, Record
             stack = Stack(plan.found.name, plain_name(plan.found.name))
             if not wishes.dry_run:
                 plan.warnings += await discard_unused_claims(client, stack, wishes.timeout)
-            await planner.try_out(plan, stack, checked[plan.name].options, has_proxy=has_proxy)
+            await planner.try_out(plan, stack, checked[plan.name], has_proxy=has_proxy)
             has_proxy = has_proxy or plan.conversion.record.proxy.runs
 
     machine.add_verdicts(found_groups, circumstances)
@@ -160,6 +160,12 @@ async def make_plan(client: Client, engine: Engine, records: Mapping[str, Record
             " files publish them there. A program of this machine that calls localhost needs another address"
         )
     return Plan(found_groups, own_nodes[0].metadata.name, machine.moved, warnings)
+
+
+async def _removed(client: Client, records: Mapping[str, Record]) -> set[str]:
+    """Return the imported projects whose stacks have been removed since."""
+    moved = [each for each in records.values() if each.phase is Phase.MOVED]
+    return {each.project for each in moved if not await read_members(client, each.deployed, WORKLOAD_KINDS)}
 
 
 def _publishes_ports(plan: ProjectPlan) -> bool:
@@ -181,7 +187,11 @@ class _Machine:
     """The Compose projects of this machine, and the plans of those that the user has chosen."""
 
     def __init__(
-        self, containers: Sequence[Container], records: Mapping[str, Record], wishes: Wishes
+        self,
+        containers: Sequence[Container],
+        records: Mapping[str, Record],
+        removed: Collection[str],
+        wishes: Wishes,
     ) -> None:
         self._records, self._wishes = records, wishes
         #: All containers. Those that an import has stopped count as running, because their stacks do.
@@ -209,11 +219,12 @@ class _Machine:
         self.plans: dict[str, ProjectPlan] = {}
         for name in self._chosen():
             record = records.get(name)
-            problems = _record_problem(record, now[name])
+            problems = _record_problem(record, now[name], is_removed=name in removed)
             if record is not None and record.phase is Phase.MOVED and not problems:
                 self.moved.append(name)
                 continue
             plan = ProjectPlan(self._projects[name], self.found[name], record)
+            plan.must_go_back = bool(problems)
             plan.refusals += problems or plan.found.problem.splitlines()
             self.plans[name] = plan
 
@@ -326,7 +337,7 @@ class _Machine:
         staying = [name for group in found_groups if not group.can_move for name in group.names]
         copies = [each for plan in self.plans.values() for each in plan.data.copies]
         adopted = [str(each.source) for each in copies if each.is_host_folder]
-        checked = self.check(replace(circumstances, shared_paths=adopted), staying)
+        checked = self.check(replace(circumstances, adopted_folders=adopted), staying)
         for name, plan in self.plans.items():
             result = checked.get(name)
             if result is not None and result.conversion is not None and name not in staying:
@@ -335,19 +346,28 @@ class _Machine:
                 plan.survival, plan.command = result.survival, result.command
 
 
-def _record_problem(record: Record | None, project: DockerProject) -> list[str]:
+def _record_problem(record: Record | None, project: DockerProject, *, is_removed: bool) -> list[str]:
     """Return why an earlier import keeps the project from being imported now."""
     if record is None or record.phase is Phase.STOPPING:
         return []
-    undo = f"`howbectl stack import --undo {record.project}`"
+    undo = f"`howbectl stack import --undo {' '.join(record.group)}`"
+    if is_removed:
+        return [
+            f"it was imported as the stack {record.stack}, which has been removed since. Run {undo} to"
+            " give its containers their restart policies back. After that, it can be imported again"
+        ]
     if record.phase is Phase.GOING_BACK:
         return [f"its way back to Docker was interrupted: run {undo}"]
     if record.phase is Phase.DEPLOYING and record.has_run_since(project.containers):
-        return [f"its containers have run since their data was copied: run {undo}, and import it again"]
+        return [
+            f"its containers have run since their data was copied, perhaps beside the stack: run {undo}, and"
+            " import it again"
+        ]
     if any(each.is_running or each.restart_policy != NO_RESTART for each in project.containers):
         return [
             f"it was imported as the stack {record.stack}, but its containers were started again. To keep the"
-            f" stack, run `docker compose down`: it lacks what they have written. To keep them, run {undo}"
+            f" stack, run `docker compose down`. The stack then lacks what the containers have written. To"
+            f" keep the containers, run {undo}"
         ]
     return []
 
@@ -382,7 +402,9 @@ def _is_this_machine(node: Node) -> bool:
     return bool(address)
 
 
-async def _replication(client: Client, classes: Sequence[StorageClass], wishes: Wishes) -> Replication | None:
+async def _replication(
+    client: Client, classes: Sequence[StorageClass], node: Node, wishes: Wishes
+) -> Replication | None:
     """Return what `--replicate-folders` needs, or None without that option. Raises CommandError."""
     if not wishes.replicate_folders:
         return None
@@ -390,6 +412,11 @@ async def _replication(client: Client, classes: Sequence[StorageClass], wishes: 
     if not replicated:
         raise CommandError(
             "--replicate-folders needs replicated volumes, and the cluster has no class for them"
+        )
+    if refusal := replication.offer_of(node).refusal:
+        raise CommandError(
+            f"node {node.metadata.name} cannot have replicated volumes, so leave --replicate-folders out:"
+            f" {refusal}"
         )
     if wishes.hide_from and not wishes.without_backups and (problem := await why_no_backups(client)):
         raise CommandError(

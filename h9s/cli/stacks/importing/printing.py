@@ -35,12 +35,15 @@ def _group_lines(group: Group, *, notes: bool) -> Iterator[str]:
         elif group.can_move:
             yield from _project_lines(plan, notes=notes)
         else:
-            yield f"{plan.name}: cannot move alone"
+            yield f"{plan.name}: must wait for the projects that it moves with"
     yield from (f"error: {each}" for each in group.refusals)
-    if refused and group.was_interrupted:
-        yield f"warning: {group.halfway}"
-    elif refused and len(refused) < len(group.plans):
-        yield f"To move the others without {listed(refused)}, add --leave {','.join(refused)}."
+    # The refusal of a project that must go back has its own advice.
+    if refused and not any(each.must_go_back for each in group.plans):
+        if group.was_interrupted:
+            yield f"warning: {group.halfway}"
+        elif len(refused) < len(group.plans):
+            option = f"--leave {','.join(refused)}"
+            yield f"If the others need not reach {listed(refused)}, they can move with {option}."
     if group.can_move:
         yield from (f"warning: {each}" for each in group.warnings)
 

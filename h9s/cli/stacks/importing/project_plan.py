@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
 from h9s._pb.core_pb2 import Node
-from h9s._pb.docker_view_pb2 import StackOptions
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api.kinds import ApiObject
 from h9s.api.stacks.stack_volumes import IMPORTING
 from h9s.api.volumes import host_folders
 from h9s.cli.stacks.importing.containers import Container
@@ -36,6 +36,7 @@ from h9s.stacks.deploying.deploy import deploy
 from h9s.stacks.deploying.existing import read_claims
 from h9s.stacks.deploying.request import Caller, DeployRequest, DeployResult
 from h9s.stacks.deploying.volumes import claims_of
+from h9s.stacks.installation.check import Checked
 from h9s.stacks.installation.search import Found
 from h9s.stacks.installation.survival import Survival
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
@@ -53,6 +54,8 @@ class ProjectPlan:
     #: Set if an earlier import of the project was interrupted.
     record: Record | None
     refusals: list[str] = field(default_factory=list)
+    #: Whether an earlier import has left it in a state from which only `--undo` leads on.
+    must_go_back: bool = False
     #: What Docker knows of its images by their ids, and of its volumes by their names.
     inspected_images: dict[str, Mapping[str, Any]] = field(default_factory=dict)
     inspected_volumes: dict[str, Mapping[str, Any]] = field(default_factory=dict)
@@ -123,7 +126,10 @@ async def compare_with_docker(plan: ProjectPlan, engine: Engine) -> None:
     if project.missed:
         names = listed(sorted(project.missed))
         advice += f". These variables are not set here, so export them if your shell had them: {names}"
-    plan.refusals += [*differences, f"Its files and variables do not reproduce its containers. {advice}."]
+    plan.refusals += [
+        *differences,
+        f"Its files and variables, including `.env`, do not reproduce its containers. {advice}.",
+    ]
 
 
 @dataclass(frozen=True)
@@ -143,9 +149,7 @@ class Planner:
     def _node_names(self) -> list[str]:
         return [node.metadata.name for node in self.nodes]
 
-    async def try_out(
-        self, plan: ProjectPlan, stack: Stack, options: StackOptions, *, has_proxy: bool
-    ) -> None:
+    async def try_out(self, plan: ProjectPlan, stack: Stack, checked: Checked, *, has_proxy: bool) -> None:
         """Fill in the images, the deploy and the data. `has_proxy` says that a proxy is deployed before."""
         if not plan.is_copied and await read_members(self.client, stack, WORKLOAD_KINDS):
             raise CommandError(
@@ -153,7 +157,7 @@ class Planner:
                 " with --name"
             )
         await self._choose_images(plan, stack)
-        options = copy.deepcopy(options)
+        options = copy.deepcopy(checked.options)
         options.preferred_node = self._node_names[0]
         request = DeployRequest(
             stack,
@@ -171,7 +175,7 @@ class Planner:
         result = await deploy(self.client, trial, Caller(reporter))
         plan.deploy = request, result.conversion
         self._sort_warnings(plan, reporter.warnings)
-        await self._plan_data(plan, result)
+        await self._plan_data(plan, result, checked)
 
     async def _choose_images(self, plan: ProjectPlan, stack: Stack) -> None:
         used = {}
@@ -206,9 +210,12 @@ class Planner:
                     f"service {name} {trouble} under Docker: it is started, but not waited for"
                 )
             elif is_stopped and plan.running.is_running:
-                plan.warnings.append(f"service {name} has ended under Docker, and is started again")
+                plan.warnings.append(
+                    f"service {name} has ended under Docker. It runs again, and is restarted if it fails."
+                    " To prevent that, give it a profile"
+                )
 
-    async def _plan_data(self, plan: ProjectPlan, result: DeployResult) -> None:
+    async def _plan_data(self, plan: ProjectPlan, result: DeployResult, checked: Checked) -> None:
         stack = plan.request.stack
         existing = await read_claims(self.client, stack)
         data = Data(
@@ -228,6 +235,7 @@ class Planner:
         folders = self._tied_folders(result)
         if self.replication is not None:
             objects = plan.conversion.objects
+            folders = [each for each in folders if _is_own_folder(each, checked, objects)]
             await in_thread(add_new_folders, data, stack, folders, self.replication, objects, others)
         check_other_users(data, others)
         self._require_runnable_here(plan)
@@ -275,3 +283,15 @@ class Planner:
             f"the claim {name} exists already, and may have data that Docker lacks. Save that with `howbectl"
             f" volume pull -n {namespace} {name} FOLDER`, and add --replace-volumes to overwrite it"
         )
+
+
+def _is_own_folder(folder: str, checked: Checked, objects: Sequence[ApiObject]) -> bool:
+    """Return whether the stack writes to a host folder, or the check advises to move it. Any other stack only
+    watches the folder, as a backup job does, and has no use for a copy."""
+    for workload in objects:
+        if isinstance(workload, Workload):
+            paths = host_folders.data_paths(workload.spec.template.spec)
+            if any(is_written and host_folders.is_inside(path, folder) for path, is_written in paths.items()):
+                return True
+    remedies = checked.survival.remedies if checked.survival else ()
+    return any(folder in remedy.paths for remedy in remedies)

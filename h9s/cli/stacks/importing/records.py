@@ -6,7 +6,6 @@ the stack. The format's version is in the file's name.
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 from collections.abc import Iterable, Iterator, Sequence
@@ -63,6 +62,8 @@ class Record:
     containers: Sequence[OldContainer]
     #: The projects of its group, including itself, in the order in which to start them.
     group: Sequence[str]
+    #: The claims that get copies of its data.
+    claims: Sequence[str]
 
     @property
     def deployed(self) -> Stack:
@@ -130,12 +131,23 @@ class Records:
 def _parse(stored: dict[str, Any]) -> Record:
     containers = [OldContainer(**each) for each in stored["containers"]]
     phase = Phase(stored["phase"])
-    return Record(stored["project"], stored["stack"], stored["namespace"], phase, containers, stored["group"])
+    return Record(
+        stored["project"],
+        stored["stack"],
+        stored["namespace"],
+        phase,
+        containers,
+        stored["group"],
+        stored["claims"],
+    )
 
 
 @contextmanager
 def locked_records() -> Iterator[Records]:
     """Yield this machine's records, while no other import can run. Raises CommandError."""
+    # Other systems lack this module, and howbectl must load there too.
+    import fcntl
+
     folder = Path(os.environ.get(FOLDER_VARIABLE) or _DEFAULT_FOLDER)
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -207,7 +207,13 @@ def test_the_first_pods_inherit_the_pin_of_an_image_from_a_registry():
 
 
 RECORD = Record(
-    "db", "db", "db", Phase.MOVED, [OldContainer("1", "db-1", True, "always", "", "")], ["db", "wiki"]
+    "db",
+    "db",
+    "db",
+    Phase.MOVED,
+    [OldContainer("1", "db-1", True, "always", "", "")],
+    ["db", "wiki"],
+    ["data"],
 )
 
 

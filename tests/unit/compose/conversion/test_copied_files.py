@@ -55,7 +55,6 @@ def test_a_revision_gives_the_same_objects_without_the_file(file):
         ("{host}/app.conf:/a:ro", "{host}/ap.conf", "no service mounts this path, did you mean"),
         ("{host}/app.conf:/a:ro", "app.conf", "not an absolute path"),
         ("{host}:/a:ro", "{host}/app.conf", "no service mounts this path"),
-        ("{host}/app.conf:/a", "{host}/app.conf", "service web may write to it"),
         ("{host}:/a:ro", "{host}", "it is a folder"),
         ("{host}/pipe:/a:ro", "{host}/pipe", "a socket, a device or a pipe"),
         ("{host}/gone:/a:ro", "{host}/gone", "does not exist"),
@@ -68,6 +67,20 @@ def test_what_cannot_be_copied_is_refused(file, mount, option, cause):
     project = read(web(f"volumes: ['{mount.format(host=file.parent)}']"))
     with pytest.raises(InvalidError, match=f"^--copy-files .*{cause}"):
         converted(project, option.format(host=file.parent))
+
+
+def test_a_writable_file_gets_a_claim_whose_name_does_not_depend_on_the_project(file):
+    result = converted(read(web(f"volumes: ['{file}:/a']")), file)
+
+    (folder,) = result.conversion.folders
+    assert (folder.path, folder.name, folder.is_file) == (file, str(file), True)
+    assert any("a volume takes its place" in each for each in result.conversion.warnings)
+
+
+def test_a_writable_file_that_is_missing_does_not_start_empty(file):
+    file.unlink()
+    with pytest.raises(InvalidError, match="does not exist here"):
+        converted(read(web(f"volumes: ['{file}:/a']")), file)
 
 
 def test_a_file_of_another_profile_only_gets_a_warning(file):
