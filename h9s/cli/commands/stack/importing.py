@@ -20,8 +20,9 @@ if TYPE_CHECKING:
     from h9s.api.kinds import Kind
     from h9s.cli.stacks.importing.engine import Engine
     from h9s.cli.stacks.importing.going_back import WayBack
-    from h9s.cli.stacks.importing.plan import Plan, Wishes
+    from h9s.cli.stacks.importing.plan import Plan
     from h9s.cli.stacks.importing.records import Records
+    from h9s.cli.stacks.importing.selection import Wishes
     from h9s.client.client import Client
 
 
@@ -91,8 +92,8 @@ def import_command(session: Session, /, undo: bool, notes: bool, yes: bool, **op
     if sys.platform != "linux" or os.geteuid() != 0:
         raise UsageError("the import reads Docker's volumes, so run it as root on the Docker host")
     from h9s.cli.stacks.importing.engine import Engine
-    from h9s.cli.stacks.importing.plan import Wishes
     from h9s.cli.stacks.importing.records import locked_records
+    from h9s.cli.stacks.importing.selection import Wishes
 
     wishes = Wishes(**options)
     _require_sensible(session, wishes, undo=undo)

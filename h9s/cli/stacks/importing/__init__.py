@@ -7,10 +7,10 @@ The plan (`plan.py`) changes nothing:
 
 1. `projects.py` finds the projects by the labels of their containers, and reads their files.
 2. `differences.py` refuses a project whose files do not reproduce its containers.
-3. `groups.py` finds the projects that reach each other. Docker's containers cannot resolve the names of pods,
-   so such a *group* moves together, or not at all.
+3. `selection.py` judges them together, and `groups.py` finds those that reach each other. Docker's containers
+   cannot resolve the names of pods, so such a *group* moves together, or not at all.
 4. `images.py`, `volumes.py` and `host_folders.py` decide what is carried over, and a dry run of the deploy
-   asks the cluster.
+   asks the cluster (`project_plan.py`).
 
 The move (`move.py`) takes one group after another:
 

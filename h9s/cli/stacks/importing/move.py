@@ -18,9 +18,9 @@ from h9s.cli.stacks.importing.copying import Claims, Copier, mounted
 from h9s.cli.stacks.importing.engine import Engine
 from h9s.cli.stacks.importing.going_back import WayBack
 from h9s.cli.stacks.importing.images import ImageLoader, write_pins
-from h9s.cli.stacks.importing.plan import Group
 from h9s.cli.stacks.importing.project_plan import ProjectPlan
 from h9s.cli.stacks.importing.records import OldContainer, Phase, Record, Records
+from h9s.cli.stacks.importing.selection import Group
 from h9s.cli.stacks.waiting import wait_for_services
 from h9s.client.reporter import ReporterWithoutRepeats
 from h9s.compose.conversion.context import label_value

@@ -6,8 +6,9 @@ from collections.abc import Iterator
 
 from h9s.cli.cluster_status import format_size
 from h9s.cli.stacks.checking import survival_lines
-from h9s.cli.stacks.importing.plan import Group, Plan
+from h9s.cli.stacks.importing.plan import Plan
 from h9s.cli.stacks.importing.project_plan import ProjectPlan
+from h9s.cli.stacks.importing.selection import Group
 from h9s.diagnosis.verdict import listed
 
 
