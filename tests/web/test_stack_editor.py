@@ -86,6 +86,36 @@ def test_a_chosen_folder_fills_a_writable_mount_once(api, namespace, page, tmp_p
     expect(review(page)).to_contain_text("has changed since the volume")
 
 
+def test_the_option_to_start_empty_is_sent_only_when_it_is_checked(api, namespace, page):
+    deploy(api, namespace)
+    page.goto(f"#/stacks/{namespace}/shop/files")
+    expect(page.get_by_label("DB_PASSWORD", exact=True)).to_have_value(PASSWORD)
+    with page.expect_request("**/submissions?*") as check:
+        editor(page).fill(f"{IDLE}# A change.\n")
+    assert "startEmpty" not in check.value.post_data_json["spec"]["stack"]
+
+    page.get_by_text("Options", exact=True).click()
+    page.get_by_label("Start without the data that Docker has").check()
+    dialog = review(page)
+    with page.expect_request("**/submissions?*") as submission:
+        confirm(dialog)
+    assert submission.value.post_data_json["spec"]["stack"]["startEmpty"] is True
+    assert stored(api, namespace)["files"][0]["text"].endswith("# A change.\n")
+
+
+def test_the_page_does_not_copy_a_file_of_the_machine_of_the_gateway(api, namespace, page, tmp_path):
+    file = tmp_path / "app.conf"
+    file.write_text("private")
+    deploy(api, namespace)
+    page.goto(f"#/stacks/{namespace}/shop/files")
+    expect(editor(page)).to_have_value(IDLE)
+    editor(page).fill(f"{IDLE}    volumes: ['{file}:/app.conf:ro']\n")
+    page.get_by_text("Options", exact=True).click()
+    page.get_by_label("Copied files").fill(str(file))
+    expect(section(page, "Check")).to_contain_text(f"--copy-files {file}: the file {file} does not exist")
+    expect(page.get_by_role("button", name="Review and deploy")).to_be_disabled()
+
+
 def test_an_uploaded_compose_file_replaces_only_the_file_of_its_name(api, namespace, page, tmp_path):
     texts = {"base.yml": IDLE, "docker-compose.yml": "services: {web: {user: '1'}}\n"}
     files = [{"path": path, "text": text} for path, text in texts.items()]
