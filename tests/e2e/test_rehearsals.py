@@ -130,7 +130,9 @@ async def test_an_editor_finds_a_bad_migration_on_a_copy_and_then_deploys_a_good
 
     done = await deploy(project, "echo 2 >> /data/schema", "--rehearse-only", *alice)
     assert done.code == 0, done.err
-    assert "migrate" not in done.err
+    # The unchanged migration does not run again. Only the warning about the shop's image names it.
+    (line,) = (each for each in done.err.splitlines() if "migrate" in each)
+    assert f"{BUSYBOX}: it cannot be pulled" in line
 
     await howbectl.ok("apply", "-f", "-", stdin=CONFINED.format(name=name, pods=2))
     done = await deploy(project, "true", "--rehearse-only", *alice)
