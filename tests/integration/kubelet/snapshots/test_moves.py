@@ -17,8 +17,8 @@ from h9s.api.volumes import replication, storage
 from h9s.api.workloads import pods
 from h9s.client.reporter import Reporter
 from h9s.errors import CommandError, ForbiddenError, UnsupportedError
+from h9s.files import disk_space
 from h9s.kubelet.replication.manager import ReplicationManager
-from h9s.kubelet.volume_snapshots import archives
 from h9s.transfers.transfer import Transfer
 from tests.integration.controllers.replicating_machines import Machines
 from tests.integration.kubelet.snapshots.two_nodes import POD, Claim, Gate, TwoNodes
@@ -96,7 +96,7 @@ async def test_pods_with_an_owner_follow_to_another_node(world: TwoNodes):
 async def test_no_pod_is_stopped_for_a_move_whose_archive_would_not_fit(
     world: TwoNodes, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr(archives, "measure", lambda _: (1 << 50, 1))
+    monkeypatch.setattr(disk_space, "measure", lambda _: (1 << 50, 1))
     before = world.n1.running()
     await world.plane.apply(OTHER)
     assert "no space for an archive of the files (1Pi)" in await move(world, storage_class_name="other")
