@@ -53,7 +53,13 @@ async def pull_images(client: Client, update: Update, reporter: Reporter, *, tim
     Raises UpdateRefusedError as soon as a node fails, and after `timeout` seconds (0: no limit). In the
     second case the downloads go on. If the cluster cannot pull ahead, the user is warned.
     """
-    wanted = [image_pulls.new_pull(each) for each in _starting_workloads(update)]
+    wanted = []
+    for workload in _starting_workloads(update):
+        if update.changes_tie_of(workload):
+            # The controller chooses the nodes by the ties that are stored, so it would choose the old node.
+            reporter.warn(f"service {service_of(workload)}: {_NOT_AHEAD}: its host folder changes its node")
+        else:
+            wanted.append(image_pulls.new_pull(workload))
     if not wanted:
         return set()
     try:

@@ -7,8 +7,10 @@ from dataclasses import dataclass
 
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.stack_history_pb2 import GitOrigin, UpdatePolicy
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.steps import Action, Step
+from h9s.api.volumes import host_folders
 from h9s.api.workloads import pods
 from h9s.api.workloads.pod_templates import same_template
 from h9s.stacks.history.revisions import members_after, services_of
@@ -58,6 +60,26 @@ class Update:
         before = services_of(self.members, ())
         after = services_of(self.members_after, ())
         return {name for name in before.keys() & after.keys() if before[name] != after[name]}
+
+    def changes_tie_of(self, workload: Workload) -> bool:
+        """Return whether the update changes the node to which a host folder ties the workload's pods."""
+        for step in self.steps:
+            tie = step.before
+            if not isinstance(tie, PersistentVolumeClaim) or not host_folders.is_tie(tie):
+                continue
+            if not host_folders.mounts(workload.spec.template.spec, host_folders.folder_of(tie)):
+                continue
+            if step.action is Action.PRUNE:
+                return True
+            assert isinstance(step.message, PersistentVolumeClaim)
+            service = service_of(workload)
+            if _tied_node(step.message, service) != _tied_node(tie, service):
+                return True
+        return False
+
+
+def _tied_node(tie: PersistentVolumeClaim, service: str) -> str:
+    return host_folders.services_apart(tie).get(service, host_folders.node_of(tie))
 
 
 def _renews(step: Step) -> bool:
