@@ -942,6 +942,101 @@ class HeartbeatReportResponse(_message.Message):
 Global___HeartbeatReportResponse: _TypeAlias = HeartbeatReportResponse  # noqa: Y015
 
 @_typing.final
+class PathReport(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_NAME_FIELD_NUMBER: _builtins.int
+    PATHS_FIELD_NUMBER: _builtins.int
+    node_name: _builtins.str
+    @_builtins.property
+    def paths(self) -> _containers.RepeatedCompositeFieldContainer[Global___NetworkPath]: ...
+    def __init__(
+        self,
+        *,
+        node_name: _builtins.str = ...,
+        paths: _abc.Iterable[Global___NetworkPath] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_name", b"node_name", "paths", b"paths"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PathReport: _TypeAlias = PathReport  # noqa: Y015
+
+@_typing.final
+class NetworkPath(_message.Message):
+    """The path from a node to another one, and back."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    class _State:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _StateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[NetworkPath._State.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        UNKNOWN: NetworkPath._State.ValueType  # 0
+        """The peer does not answer, or full-size packets have never reached it."""
+        GOOD: NetworkPath._State.ValueType  # 1
+        DOUBTFUL: NetworkPath._State.ValueType  # 2
+        """A packet was lost, and the path is being measured more closely."""
+        LOSSY: NetworkPath._State.ValueType  # 3
+        LARGE_LOST: NetworkPath._State.ValueType  # 4
+        """Small packets pass, and full-size ones no longer do."""
+        DEAF: NetworkPath._State.ValueType  # 5
+        """The peer's packets arrive, but it answers none."""
+
+    class State(_State, metaclass=_StateEnumTypeWrapper): ...
+    UNKNOWN: NetworkPath.State.ValueType  # 0
+    """The peer does not answer, or full-size packets have never reached it."""
+    GOOD: NetworkPath.State.ValueType  # 1
+    DOUBTFUL: NetworkPath.State.ValueType  # 2
+    """A packet was lost, and the path is being measured more closely."""
+    LOSSY: NetworkPath.State.ValueType  # 3
+    LARGE_LOST: NetworkPath.State.ValueType  # 4
+    """Small packets pass, and full-size ones no longer do."""
+    DEAF: NetworkPath.State.ValueType  # 5
+    """The peer's packets arrive, but it answers none."""
+
+    PEER_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    LOSS_PERCENT_FIELD_NUMBER: _builtins.int
+    peer: _builtins.str
+    state: Global___NetworkPath.State.ValueType
+    loss_percent: _builtins.int
+    """The share of the latest packets that got no answer."""
+    def __init__(
+        self,
+        *,
+        peer: _builtins.str = ...,
+        state: Global___NetworkPath.State.ValueType = ...,
+        loss_percent: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["loss_percent", b"loss_percent", "peer", b"peer", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NetworkPath: _TypeAlias = NetworkPath  # noqa: Y015
+
+@_typing.final
+class PathReportResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PathReportResponse: _TypeAlias = PathReportResponse  # noqa: Y015
+
+@_typing.final
 class LogsRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -295,6 +295,11 @@ class NodesStub(object):
                 request_serializer=h9s_dot_v1_dot_api__pb2.HeartbeatReport.SerializeToString,
                 response_deserializer=h9s_dot_v1_dot_api__pb2.HeartbeatReportResponse.FromString,
                 _registered_method=True)
+        self.ReportPaths = channel.unary_unary(
+                '/h9s.v1.Nodes/ReportPaths',
+                request_serializer=h9s_dot_v1_dot_api__pb2.PathReport.SerializeToString,
+                response_deserializer=h9s_dot_v1_dot_api__pb2.PathReportResponse.FromString,
+                _registered_method=True)
 
 
 class NodesServicer(object):
@@ -322,6 +327,14 @@ class NodesServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReportPaths(self, request, context):
+        """What a node measures on the paths to other nodes, each second while one of them is bad. Leader only; never
+        enters the log.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_NodesServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -339,6 +352,11 @@ def add_NodesServicer_to_server(servicer, server):
                     servicer.ReportHeartbeats,
                     request_deserializer=h9s_dot_v1_dot_api__pb2.HeartbeatReport.FromString,
                     response_serializer=h9s_dot_v1_dot_api__pb2.HeartbeatReportResponse.SerializeToString,
+            ),
+            'ReportPaths': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReportPaths,
+                    request_deserializer=h9s_dot_v1_dot_api__pb2.PathReport.FromString,
+                    response_serializer=h9s_dot_v1_dot_api__pb2.PathReportResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -422,6 +440,33 @@ class Nodes(object):
             '/h9s.v1.Nodes/ReportHeartbeats',
             h9s_dot_v1_dot_api__pb2.HeartbeatReport.SerializeToString,
             h9s_dot_v1_dot_api__pb2.HeartbeatReportResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReportPaths(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/h9s.v1.Nodes/ReportPaths',
+            h9s_dot_v1_dot_api__pb2.PathReport.SerializeToString,
+            h9s_dot_v1_dot_api__pb2.PathReportResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -103,6 +103,10 @@ class NodesStub:
     """
     ReportHeartbeats: _grpc.UnaryUnaryMultiCallable[_api_pb2.HeartbeatReport, _api_pb2.HeartbeatReportResponse]
     """What one replica's heartbeat streams tell it, for the leader. Between replicas."""
+    ReportPaths: _grpc.UnaryUnaryMultiCallable[_api_pb2.PathReport, _api_pb2.PathReportResponse]
+    """What a node measures on the paths to other nodes, each second while one of them is bad. Leader only; never
+    enters the log.
+    """
 
 @_typing.type_check_only
 class NodesAsyncStub(NodesStub):
@@ -115,6 +119,10 @@ class NodesAsyncStub(NodesStub):
     """
     ReportHeartbeats: _aio.UnaryUnaryMultiCallable[_api_pb2.HeartbeatReport, _api_pb2.HeartbeatReportResponse]  # type: ignore[assignment]
     """What one replica's heartbeat streams tell it, for the leader. Between replicas."""
+    ReportPaths: _aio.UnaryUnaryMultiCallable[_api_pb2.PathReport, _api_pb2.PathReportResponse]  # type: ignore[assignment]
+    """What a node measures on the paths to other nodes, each second while one of them is bad. Leader only; never
+    enters the log.
+    """
 
 class NodesServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -142,6 +150,16 @@ class NodesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_api_pb2.HeartbeatReportResponse, _abc.Awaitable[_api_pb2.HeartbeatReportResponse]]:
         """What one replica's heartbeat streams tell it, for the leader. Between replicas."""
+
+    @_abc_1.abstractmethod
+    def ReportPaths(
+        self,
+        request: _api_pb2.PathReport,
+        context: _ServicerContext,
+    ) -> _typing.Union[_api_pb2.PathReportResponse, _abc.Awaitable[_api_pb2.PathReportResponse]]:
+        """What a node measures on the paths to other nodes, each second while one of them is bad. Leader only; never
+        enters the log.
+        """
 
 def add_NodesServicer_to_server(servicer: NodesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 

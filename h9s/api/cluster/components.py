@@ -20,6 +20,9 @@ NODE_SILENT = "NodeStatusUnknown"
 HOWBELET_UNRESPONSIVE = "HowbeletUnresponsive"
 #: Its reason since the node's machine has begun to shut down, until its howbelet reports again.
 NODE_SHUTDOWN = "NodeShutdown"
+#: Its reason, with the status False, when the node is lost because its paths to all its peers are bad while
+#: theirs are good. Its howbelet may still report, and its pods still run.
+BAD_NETWORK = "BadNetwork"
 #: The node condition that tells whether its container runtime answers. Missing if it always has. It is also
 #: the declared feature of a howbelet that keeps it current.
 RUNTIME_READY = "ContainerRuntimeReady"
