@@ -474,6 +474,7 @@ class Operation(_message.Message):
     SUBRESOURCE_FIELD_NUMBER: _builtins.int
     ALLOW_LAST_COPY_FIELD_NUMBER: _builtins.int
     RENEWAL_FIELD_NUMBER: _builtins.int
+    PADDING_FIELD_NUMBER: _builtins.int
     verb: Global___Operation.Verb.ValueType
     grace_period_seconds: _builtins.int
     """DELETE or EVICT of a pod; unset: the pod's own. A DELETE with 0 does not wait for the howbelet."""
@@ -493,6 +494,8 @@ class Operation(_message.Message):
     """UPDATE of a Lease, alone in its Commit: the leader may wait a moment for other renewals, and give them all one
     revision. Each still succeeds or fails by itself. It does not do that for users.
     """
+    padding: _builtins.bytes
+    """Ignored. The holder of a Lease fills it, so that it keeps the Lease only while its large packets arrive."""
     @_builtins.property
     def object(self) -> _any_pb2.Any:
         """CREATE, UPDATE, UPDATE_STATUS, UPDATE_OWNERS."""
@@ -517,10 +520,11 @@ class Operation(_message.Message):
         subresource: _builtins.str = ...,
         allow_last_copy: _builtins.bool = ...,
         renewal: _builtins.bool = ...,
+        padding: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds", "grace_period_seconds", b"grace_period_seconds", "key", b"key", "object", b"object", "preconditions", b"preconditions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds", "allow_last_copy", b"allow_last_copy", "grace_period_seconds", b"grace_period_seconds", "key", b"key", "object", b"object", "patch", b"patch", "preconditions", b"preconditions", "propagation_policy", b"propagation_policy", "renewal", b"renewal", "subresource", b"subresource", "verb", b"verb", "with_metadata", b"with_metadata"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds", "allow_last_copy", b"allow_last_copy", "grace_period_seconds", b"grace_period_seconds", "key", b"key", "object", b"object", "padding", b"padding", "patch", b"patch", "preconditions", b"preconditions", "propagation_policy", b"propagation_policy", "renewal", b"renewal", "subresource", b"subresource", "verb", b"verb", "with_metadata", b"with_metadata"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__grace_period_seconds: _TypeAlias = _typing.Literal["grace_period_seconds"]  # noqa: Y015
     _WhichOneofArgType__grace_period_seconds: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds"]  # noqa: Y015

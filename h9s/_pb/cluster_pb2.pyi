@@ -575,6 +575,7 @@ class Replica(_message.Message):
     INCARNATION_FIELD_NUMBER: _builtins.int
     CAUGHT_UP_FIELD_NUMBER: _builtins.int
     ANNOUNCED_ADDRESS_FIELD_NUMBER: _builtins.int
+    CLOCK_AHEAD_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     api_address: _builtins.str
     peer_address: _builtins.str
@@ -590,6 +591,8 @@ class Replica(_message.Message):
     """Whether it has everything that was committed a moment ago, as the leader knows; unset on a follower."""
     announced_address: _builtins.str
     """A new peer address of which the answering replica has heard, and which its log does not have yet."""
+    clock_ahead_ms: _builtins.int
+    """How far its clock is ahead of that of the answering replica, in milliseconds; unset if that is not known."""
     def __init__(
         self,
         *,
@@ -602,17 +605,22 @@ class Replica(_message.Message):
         incarnation: _builtins.int = ...,
         caught_up: _builtins.bool | None = ...,
         announced_address: _builtins.str = ...,
+        clock_ahead_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_caught_up", b"_caught_up", "_lag_entries", b"_lag_entries", "caught_up", b"caught_up", "lag_entries", b"lag_entries"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_caught_up", b"_caught_up", "_clock_ahead_ms", b"_clock_ahead_ms", "_lag_entries", b"_lag_entries", "caught_up", b"caught_up", "clock_ahead_ms", b"clock_ahead_ms", "lag_entries", b"lag_entries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_caught_up", b"_caught_up", "_lag_entries", b"_lag_entries", "announced_address", b"announced_address", "api_address", b"api_address", "caught_up", b"caught_up", "connected", b"connected", "id", b"id", "incarnation", b"incarnation", "lag_entries", b"lag_entries", "peer_address", b"peer_address", "voter", b"voter"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_caught_up", b"_caught_up", "_clock_ahead_ms", b"_clock_ahead_ms", "_lag_entries", b"_lag_entries", "announced_address", b"announced_address", "api_address", b"api_address", "caught_up", b"caught_up", "clock_ahead_ms", b"clock_ahead_ms", "connected", b"connected", "id", b"id", "incarnation", b"incarnation", "lag_entries", b"lag_entries", "peer_address", b"peer_address", "voter", b"voter"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__caught_up: _TypeAlias = _typing.Literal["caught_up"]  # noqa: Y015
     _WhichOneofArgType__caught_up: _TypeAlias = _typing.Literal["_caught_up", b"_caught_up"]  # noqa: Y015
+    _WhichOneofReturnType__clock_ahead_ms: _TypeAlias = _typing.Literal["clock_ahead_ms"]  # noqa: Y015
+    _WhichOneofArgType__clock_ahead_ms: _TypeAlias = _typing.Literal["_clock_ahead_ms", b"_clock_ahead_ms"]  # noqa: Y015
     _WhichOneofReturnType__lag_entries: _TypeAlias = _typing.Literal["lag_entries"]  # noqa: Y015
     _WhichOneofArgType__lag_entries: _TypeAlias = _typing.Literal["_lag_entries", b"_lag_entries"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__caught_up) -> _WhichOneofReturnType__caught_up | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__clock_ahead_ms) -> _WhichOneofReturnType__clock_ahead_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__lag_entries) -> _WhichOneofReturnType__lag_entries | None: ...
 

@@ -258,6 +258,8 @@ class PeerMessage(_message.Message):
     SENDER_INDEX_FIELD_NUMBER: _builtins.int
     RECIPIENT_TERM_FIELD_NUMBER: _builtins.int
     RECIPIENT_INDEX_FIELD_NUMBER: _builtins.int
+    PADDING_FIELD_NUMBER: _builtins.int
+    SENDER_TIME_MS_FIELD_NUMBER: _builtins.int
     APPEND_ENTRIES_FIELD_NUMBER: _builtins.int
     APPEND_ACK_FIELD_NUMBER: _builtins.int
     REQUEST_VOTE_FIELD_NUMBER: _builtins.int
@@ -285,6 +287,10 @@ class PeerMessage(_message.Message):
     less was rolled back.
     """
     recipient_index: _builtins.int
+    padding: _builtins.bytes
+    """Ignored. Leaders and candidates fill it, so that a replica leads only while its large packets arrive."""
+    sender_time_ms: _builtins.int
+    """The sender's clock, in milliseconds since 1970. Only some messages have it."""
     @_builtins.property
     def append_entries(self) -> Global___AppendEntries: ...
     @_builtins.property
@@ -325,6 +331,8 @@ class PeerMessage(_message.Message):
         sender_index: _builtins.int = ...,
         recipient_term: _builtins.int = ...,
         recipient_index: _builtins.int = ...,
+        padding: _builtins.bytes = ...,
+        sender_time_ms: _builtins.int = ...,
         append_entries: Global___AppendEntries | None = ...,
         append_ack: Global___AppendAck | None = ...,
         request_vote: Global___RequestVote | None = ...,
@@ -342,7 +350,7 @@ class PeerMessage(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["append_ack", b"append_ack", "append_entries", b"append_entries", "body", b"body", "hello", b"hello", "install_ack", b"install_ack", "install_snapshot", b"install_snapshot", "not_member", b"not_member", "pre_vote_granted", b"pre_vote_granted", "pre_vote_request", b"pre_vote_request", "read_index_request", b"read_index_request", "read_index_response", b"read_index_response", "request_vote", b"request_vote", "term_notice", b"term_notice", "timeout_now", b"timeout_now", "vote_granted", b"vote_granted"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_ack", b"append_ack", "append_entries", b"append_entries", "body", b"body", "hello", b"hello", "install_ack", b"install_ack", "install_snapshot", b"install_snapshot", "not_member", b"not_member", "pre_vote_granted", b"pre_vote_granted", "pre_vote_request", b"pre_vote_request", "read_index_request", b"read_index_request", "read_index_response", b"read_index_response", "recipient_incarnation", b"recipient_incarnation", "recipient_index", b"recipient_index", "recipient_term", b"recipient_term", "request_vote", b"request_vote", "sender_incarnation", b"sender_incarnation", "sender_index", b"sender_index", "sender_unfit", b"sender_unfit", "term", b"term", "term_notice", b"term_notice", "timeout_now", b"timeout_now", "vote_granted", b"vote_granted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_ack", b"append_ack", "append_entries", b"append_entries", "body", b"body", "hello", b"hello", "install_ack", b"install_ack", "install_snapshot", b"install_snapshot", "not_member", b"not_member", "padding", b"padding", "pre_vote_granted", b"pre_vote_granted", "pre_vote_request", b"pre_vote_request", "read_index_request", b"read_index_request", "read_index_response", b"read_index_response", "recipient_incarnation", b"recipient_incarnation", "recipient_index", b"recipient_index", "recipient_term", b"recipient_term", "request_vote", b"request_vote", "sender_incarnation", b"sender_incarnation", "sender_index", b"sender_index", "sender_time_ms", b"sender_time_ms", "sender_unfit", b"sender_unfit", "term", b"term", "term_notice", b"term_notice", "timeout_now", b"timeout_now", "vote_granted", b"vote_granted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["append_entries", "append_ack", "request_vote", "vote_granted", "term_notice", "read_index_request", "read_index_response", "hello", "pre_vote_request", "pre_vote_granted", "timeout_now", "install_snapshot", "install_ack", "not_member"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
