@@ -67,6 +67,7 @@ class ReplicatedVolumeSpec(_message.Message):
     MOUNT_OPTIONS_FIELD_NUMBER: _builtins.int
     RESYNC_BYTES_PER_SECOND_FIELD_NUMBER: _builtins.int
     RELEASED_FIELD_NUMBER: _builtins.int
+    PROMOTE_AFTER_SECONDS_FIELD_NUMBER: _builtins.int
     claim_namespace: _builtins.str
     claim_name: _builtins.str
     storage_class_name: _builtins.str
@@ -84,6 +85,8 @@ class ReplicatedVolumeSpec(_message.Message):
     """The limit for all resyncs and comparisons of one node together."""
     released: _builtins.bool
     """The data is not wanted any more: the copies are removed, and then this object."""
+    promote_after_seconds: _builtins.int
+    """How long a current copy waits for the other one after a blackout, before it goes on alone. 0: until a person decides."""
     @_builtins.property
     def mount_options(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -100,10 +103,11 @@ class ReplicatedVolumeSpec(_message.Message):
         mount_options: _abc.Iterable[_builtins.str] | None = ...,
         resync_bytes_per_second: _builtins.int = ...,
         released: _builtins.bool = ...,
+        promote_after_seconds: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_grow", b"auto_grow", "claim_name", b"claim_name", "claim_namespace", b"claim_namespace", "group", b"group", "mount_options", b"mount_options", "node_name", b"node_name", "port", b"port", "released", b"released", "resync_bytes_per_second", b"resync_bytes_per_second", "size_bytes", b"size_bytes", "storage_class_name", b"storage_class_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_grow", b"auto_grow", "claim_name", b"claim_name", "claim_namespace", b"claim_namespace", "group", b"group", "mount_options", b"mount_options", "node_name", b"node_name", "port", b"port", "promote_after_seconds", b"promote_after_seconds", "released", b"released", "resync_bytes_per_second", b"resync_bytes_per_second", "size_bytes", b"size_bytes", "storage_class_name", b"storage_class_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -149,6 +153,7 @@ class ReplicatedVolumeStatus(_message.Message):
     PHASE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     CANNOT_GROW_FIELD_NUMBER: _builtins.int
+    CANNOT_FAIL_OVER_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     """Rises with each change of the fields 2 to 8, reports aside, and each time that the primary loses its peer."""
     primary: _builtins.str
@@ -171,6 +176,8 @@ class ReplicatedVolumeStatus(_message.Message):
     """What is wrong, and what to do."""
     cannot_grow: _builtins.bool
     """It should grow, but something is in the way, which the message names."""
+    cannot_fail_over: _builtins.bool
+    """Both copies are current, but its pods could not run on the second one. The message says why."""
     @_builtins.property
     def copies(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeCopy]:
         """At most two."""
@@ -203,10 +210,11 @@ class ReplicatedVolumeStatus(_message.Message):
         phase: _builtins.str = ...,
         message: _builtins.str = ...,
         cannot_grow: _builtins.bool = ...,
+        cannot_fail_over: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["comparison", b"comparison"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cannot_grow", b"cannot_grow", "comparison", b"comparison", "copies", b"copies", "epoch", b"epoch", "forced", b"forced", "formatted", b"formatted", "link", b"link", "message", b"message", "phase", b"phase", "primary", b"primary", "remembered", b"remembered", "restored", b"restored", "retired", b"retired", "size_bytes", b"size_bytes", "successor", b"successor"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cannot_fail_over", b"cannot_fail_over", "cannot_grow", b"cannot_grow", "comparison", b"comparison", "copies", b"copies", "epoch", b"epoch", "forced", b"forced", "formatted", b"formatted", "link", b"link", "message", b"message", "phase", b"phase", "primary", b"primary", "remembered", b"remembered", "restored", b"restored", "retired", b"retired", "size_bytes", b"size_bytes", "successor", b"successor"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -226,6 +234,8 @@ class VolumeCopy(_message.Message):
     PUBLIC_KEY_FIELD_NUMBER: _builtins.int
     REPORT_FIELD_NUMBER: _builtins.int
     FROM_ZEROS_FIELD_NUMBER: _builtins.int
+    PROMOTE_IN_EPOCH_FIELD_NUMBER: _builtins.int
+    OUTLIVED_FIELD_NUMBER: _builtins.int
     node_name: _builtins.str
     id: _builtins.str
     """Tells it from earlier copies on that node."""
@@ -241,6 +251,10 @@ class VolumeCopy(_message.Message):
     """Set when its files exist. The secret of the connection is derived from the keys of both copies."""
     from_zeros: _builtins.bool
     """It is the first copy, and has never had a peer. So a new one needs only the blocks that were written."""
+    promote_in_epoch: _builtins.int
+    """While the record has this epoch, the copy is to go on without the other one, although it cannot prove that it is current."""
+    outlived: _builtins.bool
+    """The other copy has gone on without this one after a blackout. Its node sets it aside instead of removing it."""
     @_builtins.property
     def stale_since(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -258,10 +272,12 @@ class VolumeCopy(_message.Message):
         public_key: _builtins.str = ...,
         report: Global___CopyReport | None = ...,
         from_zeros: _builtins.bool = ...,
+        promote_in_epoch: _builtins.int = ...,
+        outlived: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["report", b"report", "stale_since", b"stale_since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "attachment", b"attachment", "failure", b"failure", "from_zeros", b"from_zeros", "id", b"id", "node_name", b"node_name", "public_key", b"public_key", "report", b"report", "stale_since", b"stale_since", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "attachment", b"attachment", "failure", b"failure", "from_zeros", b"from_zeros", "id", b"id", "node_name", b"node_name", "outlived", b"outlived", "promote_in_epoch", b"promote_in_epoch", "public_key", b"public_key", "report", b"report", "stale_since", b"stale_since", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
