@@ -26,7 +26,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from h9s._pb import meta_pb2 as h9s_dot_v1_dot_meta__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17h9s/v1/image_pins.proto\x12\x06h9s.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11h9s/v1/meta.proto\"T\n\x08ImagePin\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12\"\n\x04spec\x18\x02 \x01(\x0b\x32\x14.h9s.v1.ImagePinSpec\"\xc0\x02\n\x0cImagePinSpec\x12\x15\n\rworkload_kind\x18\x01 \x01(\t\x12\x15\n\rworkload_name\x18\x02 \x01(\t\x12\x10\n\x08pod_name\x18\x03 \x01(\t\x12\x15\n\rconfig_change\x18\x04 \x01(\t\x12#\n\x06images\x18\x05 \x03(\x0b\x32\x13.h9s.v1.PinnedImage\x12\x14\n\x0crestarted_at\x18\x0b \x01(\t\x12\x19\n\x11template_checksum\x18\x0c \x01(\t\x12\x15\n\rstandby_nodes\x18\x06 \x03(\t\x12\x14\n\x0crecent_nodes\x18\x07 \x03(\t\x12\x14\n\x0cpull_secrets\x18\x08 \x03(\t\x12.\n\nidle_since\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x10\n\x08restored\x18\n \x01(\x08\"\xa3\x01\n\x0bPinnedImage\x12\r\n\x05image\x18\x01 \x01(\t\x12\x13\n\x0bpull_policy\x18\x02 \x01(\t\x12\x0e\n\x06\x64igest\x18\x03 \x01(\t\x12\x0e\n\x06loaded\x18\x04 \x01(\x08\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\x12)\n\tplatforms\x18\x06 \x03(\x0b\x32\x16.h9s.v1.PinnedPlatform\x12\x11\n\tany_build\x18\x07 \x01(\x08\"?\n\x0ePinnedPlatform\x12\x10\n\x08platform\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x03 \x01(\t\"\x91\x01\n\x0fStandbyImageSet\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12)\n\x04spec\x18\x02 \x01(\x0b\x32\x1b.h9s.v1.StandbyImageSetSpec\x12-\n\x06status\x18\x03 \x01(\x0b\x32\x1d.h9s.v1.StandbyImageSetStatus\";\n\x13StandbyImageSetSpec\x12$\n\x06images\x18\x01 \x03(\x0b\x32\x14.h9s.v1.StandbyImage\"~\n\x0cStandbyImage\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03pin\x18\x02 \x01(\t\x12\"\n\x05image\x18\x03 \x01(\x0b\x32\x13.h9s.v1.PinnedImage\x12\x14\n\x0cpull_secrets\x18\x04 \x03(\t\x12\x14\n\x0crecent_nodes\x18\x05 \x03(\t\"C\n\x15StandbyImageSetStatus\x12*\n\x06images\x18\x01 \x03(\x0b\x32\x1a.h9s.v1.StandbyImageReport\"P\n\x12StandbyImageReport\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\r\n\x05\x66\x61ult\x18\x04 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17h9s/v1/image_pins.proto\x12\x06h9s.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11h9s/v1/meta.proto\"T\n\x08ImagePin\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12\"\n\x04spec\x18\x02 \x01(\x0b\x32\x14.h9s.v1.ImagePinSpec\"\xd8\x02\n\x0cImagePinSpec\x12\x15\n\rworkload_kind\x18\x01 \x01(\t\x12\x15\n\rworkload_name\x18\x02 \x01(\t\x12\x10\n\x08pod_name\x18\x03 \x01(\t\x12\x15\n\rconfig_change\x18\x04 \x01(\t\x12#\n\x06images\x18\x05 \x03(\x0b\x32\x13.h9s.v1.PinnedImage\x12\x14\n\x0crestarted_at\x18\x0b \x01(\t\x12\x19\n\x11template_checksum\x18\x0c \x01(\t\x12\x15\n\rstandby_nodes\x18\x06 \x03(\t\x12\x14\n\x0crecent_nodes\x18\x07 \x03(\t\x12\x14\n\x0cpull_secrets\x18\x08 \x03(\t\x12.\n\nidle_since\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x10\n\x08restored\x18\n \x01(\x08\x12\x16\n\x0e\x66ollows_volume\x18\r \x01(\x08\"\xa3\x01\n\x0bPinnedImage\x12\r\n\x05image\x18\x01 \x01(\t\x12\x13\n\x0bpull_policy\x18\x02 \x01(\t\x12\x0e\n\x06\x64igest\x18\x03 \x01(\t\x12\x0e\n\x06loaded\x18\x04 \x01(\x08\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\x12)\n\tplatforms\x18\x06 \x03(\x0b\x32\x16.h9s.v1.PinnedPlatform\x12\x11\n\tany_build\x18\x07 \x01(\x08\"?\n\x0ePinnedPlatform\x12\x10\n\x08platform\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x03 \x01(\t\"\x91\x01\n\x0fStandbyImageSet\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12)\n\x04spec\x18\x02 \x01(\x0b\x32\x1b.h9s.v1.StandbyImageSetSpec\x12-\n\x06status\x18\x03 \x01(\x0b\x32\x1d.h9s.v1.StandbyImageSetStatus\";\n\x13StandbyImageSetSpec\x12$\n\x06images\x18\x01 \x03(\x0b\x32\x14.h9s.v1.StandbyImage\"\x96\x01\n\x0cStandbyImage\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03pin\x18\x02 \x01(\t\x12\"\n\x05image\x18\x03 \x01(\x0b\x32\x13.h9s.v1.PinnedImage\x12\x14\n\x0cpull_secrets\x18\x04 \x03(\t\x12\x14\n\x0crecent_nodes\x18\x05 \x03(\t\x12\x16\n\x0e\x66ollows_volume\x18\x06 \x01(\x08\"C\n\x15StandbyImageSetStatus\x12*\n\x06images\x18\x01 \x03(\x0b\x32\x1a.h9s.v1.StandbyImageReport\"P\n\x12StandbyImageReport\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\r\n\x05\x66\x61ult\x18\x04 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,19 +36,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_IMAGEPIN']._serialized_start=87
   _globals['_IMAGEPIN']._serialized_end=171
   _globals['_IMAGEPINSPEC']._serialized_start=174
-  _globals['_IMAGEPINSPEC']._serialized_end=494
-  _globals['_PINNEDIMAGE']._serialized_start=497
-  _globals['_PINNEDIMAGE']._serialized_end=660
-  _globals['_PINNEDPLATFORM']._serialized_start=662
-  _globals['_PINNEDPLATFORM']._serialized_end=725
-  _globals['_STANDBYIMAGESET']._serialized_start=728
-  _globals['_STANDBYIMAGESET']._serialized_end=873
-  _globals['_STANDBYIMAGESETSPEC']._serialized_start=875
-  _globals['_STANDBYIMAGESETSPEC']._serialized_end=934
-  _globals['_STANDBYIMAGE']._serialized_start=936
-  _globals['_STANDBYIMAGE']._serialized_end=1062
-  _globals['_STANDBYIMAGESETSTATUS']._serialized_start=1064
-  _globals['_STANDBYIMAGESETSTATUS']._serialized_end=1131
-  _globals['_STANDBYIMAGEREPORT']._serialized_start=1133
-  _globals['_STANDBYIMAGEREPORT']._serialized_end=1213
+  _globals['_IMAGEPINSPEC']._serialized_end=518
+  _globals['_PINNEDIMAGE']._serialized_start=521
+  _globals['_PINNEDIMAGE']._serialized_end=684
+  _globals['_PINNEDPLATFORM']._serialized_start=686
+  _globals['_PINNEDPLATFORM']._serialized_end=749
+  _globals['_STANDBYIMAGESET']._serialized_start=752
+  _globals['_STANDBYIMAGESET']._serialized_end=897
+  _globals['_STANDBYIMAGESETSPEC']._serialized_start=899
+  _globals['_STANDBYIMAGESETSPEC']._serialized_end=958
+  _globals['_STANDBYIMAGE']._serialized_start=961
+  _globals['_STANDBYIMAGE']._serialized_end=1111
+  _globals['_STANDBYIMAGESETSTATUS']._serialized_start=1113
+  _globals['_STANDBYIMAGESETSTATUS']._serialized_end=1180
+  _globals['_STANDBYIMAGEREPORT']._serialized_start=1182
+  _globals['_STANDBYIMAGEREPORT']._serialized_end=1262
 # @@protoc_insertion_point(module_scope)

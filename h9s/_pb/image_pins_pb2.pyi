@@ -64,6 +64,7 @@ class ImagePinSpec(_message.Message):
     PULL_SECRETS_FIELD_NUMBER: _builtins.int
     IDLE_SINCE_FIELD_NUMBER: _builtins.int
     RESTORED_FIELD_NUMBER: _builtins.int
+    FOLLOWS_VOLUME_FIELD_NUMBER: _builtins.int
     workload_kind: _builtins.str
     workload_name: _builtins.str
     pod_name: _builtins.str
@@ -76,6 +77,8 @@ class ImagePinSpec(_message.Message):
     """A checksum of the revision without those two annotations, which Helm's rollback leaves as they are."""
     restored: _builtins.bool
     """It comes from a backup, and the workload has had no pod since."""
+    follows_volume: _builtins.bool
+    """The standby nodes have the second copies of the pods' replicated volumes. No other node could take over."""
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___PinnedImage]: ...
     @_builtins.property
@@ -112,10 +115,11 @@ class ImagePinSpec(_message.Message):
         pull_secrets: _abc.Iterable[_builtins.str] | None = ...,
         idle_since: _timestamp_pb2.Timestamp | None = ...,
         restored: _builtins.bool = ...,
+        follows_volume: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["idle_since", b"idle_since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_change", b"config_change", "idle_since", b"idle_since", "images", b"images", "pod_name", b"pod_name", "pull_secrets", b"pull_secrets", "recent_nodes", b"recent_nodes", "restarted_at", b"restarted_at", "restored", b"restored", "standby_nodes", b"standby_nodes", "template_checksum", b"template_checksum", "workload_kind", b"workload_kind", "workload_name", b"workload_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_change", b"config_change", "follows_volume", b"follows_volume", "idle_since", b"idle_since", "images", b"images", "pod_name", b"pod_name", "pull_secrets", b"pull_secrets", "recent_nodes", b"recent_nodes", "restarted_at", b"restarted_at", "restored", b"restored", "standby_nodes", b"standby_nodes", "template_checksum", b"template_checksum", "workload_kind", b"workload_kind", "workload_name", b"workload_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -251,9 +255,12 @@ class StandbyImage(_message.Message):
     IMAGE_FIELD_NUMBER: _builtins.int
     PULL_SECRETS_FIELD_NUMBER: _builtins.int
     RECENT_NODES_FIELD_NUMBER: _builtins.int
+    FOLLOWS_VOLUME_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """The namespace and the name of its ImagePin."""
     pin: _builtins.str
+    follows_volume: _builtins.bool
+    """As in the ImagePin. The node keeps the image even when it is short of disk."""
     @_builtins.property
     def image(self) -> Global___PinnedImage: ...
     @_builtins.property
@@ -272,10 +279,11 @@ class StandbyImage(_message.Message):
         image: Global___PinnedImage | None = ...,
         pull_secrets: _abc.Iterable[_builtins.str] | None = ...,
         recent_nodes: _abc.Iterable[_builtins.str] | None = ...,
+        follows_volume: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["image", b"image"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "namespace", b"namespace", "pin", b"pin", "pull_secrets", b"pull_secrets", "recent_nodes", b"recent_nodes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["follows_volume", b"follows_volume", "image", b"image", "namespace", b"namespace", "pin", b"pin", "pull_secrets", b"pull_secrets", "recent_nodes", b"recent_nodes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

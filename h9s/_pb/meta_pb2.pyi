@@ -405,6 +405,9 @@ class ConditionDetails(_message.Message):
     ENDED_PODS_FIELD_NUMBER: _builtins.int
     CONTAINERS_FIELD_NUMBER: _builtins.int
     FOREIGN_CONTAINERS_FIELD_NUMBER: _builtins.int
+    IS_EASING_FIELD_NUMBER: _builtins.int
+    is_easing: _builtins.bool
+    """A pressure of a node: nothing is short any more, and the condition ends if it stays so."""
     @_builtins.property
     def ended_pods(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Ended, of a ReplicaSet: the pods that have done their work and are not replaced."""
@@ -423,10 +426,11 @@ class ConditionDetails(_message.Message):
         ended_pods: _abc.Iterable[_builtins.str] | None = ...,
         containers: _abc.Iterable[Global___ContainerImageDetails] | None = ...,
         foreign_containers: _abc.Iterable[Global___ForeignContainer] | None = ...,
+        is_easing: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["containers", b"containers", "ended_pods", b"ended_pods", "foreign_containers", b"foreign_containers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["containers", b"containers", "ended_pods", b"ended_pods", "foreign_containers", b"foreign_containers", "is_easing", b"is_easing"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
