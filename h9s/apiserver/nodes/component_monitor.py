@@ -23,7 +23,7 @@ from h9s.api.objects import collection_prefix, to_any
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import NODE
 from h9s.apiserver.nodes.node_monitor import set_conditions
-from h9s.apiserver.nodes.proxy_monitor import ProxyMonitor
+from h9s.apiserver.nodes.proxy_monitor import ProxyMonitor, reporters_in
 from h9s.clock import Clock, now_timestamp
 from h9s.concurrency.periods import sleep_until_next
 from h9s.errors import ConflictError, H9sError, NotFoundError, NotLeaderError
@@ -188,12 +188,10 @@ class ComponentMonitor:
                     await self._commit(node.found, _without_ingress(node.found), ())
 
     def _record(self, problems: Mapping[str, str], now: float) -> None:
-        """Record the reports, and forget the nodes without any. The keys of `problems` name a component and
-        its nodes, as in "howbe-proxy/n1,n2"."""
+        """Record the reports, and forget the nodes without any. `problems` is by the reporter's name."""
         for name, problem in problems.items():
-            component, _, nodes = name.partition("/")
             report = _Report(now, problem, self._proxies.ignores_policies(name))
-            for node in nodes.split(","):
+            for component, node in reporters_in(name):
                 self._reported.setdefault(node, {})[component] = report
         # Reports compare by their time first, so `max` gives the latest report of a node.
         silent = [

@@ -2,7 +2,8 @@
 
 A pod is withdrawn when no slice has it as ready and every active proxy has applied that. A proxy is active
 for `silence_seconds` after each report, so one on a dead machine delays nobody for long. A new leader has no
-reports yet, so it first waits `silence_seconds` for them. Pure: times are seconds of one monotonic clock.
+reports yet, so it first waits for them, for `silence_seconds` at most. Pure: times are seconds of one
+monotonic clock.
 """
 
 from __future__ import annotations
@@ -91,6 +92,10 @@ class EndpointWithdrawals:
         """Forget all proxies, because this replica has become the leader. They report here from now on."""
         self._proxies.clear()
         self._warmed_up_at = now + self._silence_seconds
+
+    def end_warm_up(self) -> None:
+        """Record that every proxy has reported to this leader."""
+        self._warmed_up_at = 0.0
 
     def report(self, name: str, applied_revision: int, *, now: float, problem: str = "") -> None:
         """Record that a proxy has applied all slices up to a revision."""

@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Mapping
 
-from h9s._pb import services_pb2
+from h9s._pb import core_pb2, services_pb2
+from h9s.api.cluster.components import INGRESS_CONTROLLER_READY, SERVICE_PROXY_READY
 from h9s.api.kinds import kind_of
 from h9s.api.objects import collection_prefix
 from h9s.apiserver import metrics
@@ -20,7 +21,7 @@ from h9s.clock import Clock
 from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within
 from h9s.errors import CompactedError
-from h9s.store.protocol import Leadership, Store
+from h9s.store.protocol import Leadership, Store, View
 
 #: How long a proxy counts as active after its last report. Proxies report every second, so a report may be
 #: 1.5 s late.
@@ -29,6 +30,26 @@ SILENCE_SECONDS = 2.5
 _PREFIX = collection_prefix(kind_of(services_pb2.EndpointSlice))
 _READ_REVISIONS = 500
 _IDLE_SECONDS = 0.25
+#: By the condition of a node that it reports on: each component that sends traffic to pods.
+_COMPONENTS = {SERVICE_PROXY_READY: "howbe-proxy", INGRESS_CONTROLLER_READY: "howbe-ingress"}
+
+
+def reporters_in(name: str) -> list[tuple[str, str]]:
+    """Return the component and each of its nodes, from a reporter's name such as "howbe-proxy/n1,n2"."""
+    component, _, nodes = name.partition("/")
+    return [(component, node) for node in nodes.split(",")]
+
+
+def _known_reporters(view: View) -> set[tuple[str, str]]:
+    """Return the components and nodes that reported to the last leader, according to the nodes'
+    conditions."""
+    found = set()
+    for stored in view.scan(collection_prefix(kind_of(core_pb2.Node))):
+        node = core_pb2.Node.FromString(stored.value)
+        for condition in node.status.conditions:
+            if condition.type in _COMPONENTS and condition.status != "Unknown":
+                found.add((_COMPONENTS[condition.type], node.metadata.name))
+    return found
 
 
 class ProxyMonitor:
@@ -40,6 +61,8 @@ class ProxyMonitor:
         self._withdrawals = EndpointWithdrawals(silence_seconds=silence_seconds)
         self._others = OtherProxies()
         self._ignoring_policies: set[str] = set()
+        #: The known components and nodes that have not reported to this leader yet.
+        self._unheard: set[tuple[str, str]] = set()
         #: The revision up to which it has read the slices.
         self._revision = 0
         #: The waiting callers, each with the uid of its pod.
@@ -84,6 +107,11 @@ class ProxyMonitor:
         self.require_leader()
         now = self._clock.monotonic()
         self._withdrawals.report(name, applied_revision, now=now, problem=problem)
+        if self._unheard:
+            # A machine hands the leadership over just before it stops its pods, which must not wait for long.
+            self._unheard.difference_update(reporters_in(name))
+            if not self._unheard:
+                self._withdrawals.end_warm_up()
         if ignores_policies:
             self._ignoring_policies.add(name)
         else:
@@ -168,6 +196,7 @@ class ProxyMonitor:
         elif leadership.term != self._term:
             self._term = leadership.term
             self._withdrawals.reset_proxies(now=self._clock.monotonic())
+            self._unheard = _known_reporters(self._store.view())
 
     def _answer_waiters(self) -> None:
         """Answer all callers whose pod is withdrawn."""

@@ -9,15 +9,18 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from h9s._pb import services_pb2
+from h9s.api.cluster.components import INGRESS_CONTROLLER_READY, SERVICE_PROXY_READY
 from h9s.apiserver.nodes.endpoint_withdrawals import EndpointWithdrawals
 from h9s.apiserver.nodes.proxy_monitor import ProxyMonitor
-from h9s.client.operations import create, delete, update
+from h9s.client.operations import create, delete, update, update_status
+from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import NotLeaderError
 from h9s.monitoring.metrics import REGISTRY
 from h9s.store.protocol import Leadership
 from h9s.testing.virtual_loop import run_virtual
 from tests.builders.leases import lease
 from tests.builders.metadata import meta
+from tests.builders.nodes import node
 from tests.unit.apiserver.support import Cluster
 
 LEADER = Leadership("r1", "leader", "r1", "10.0.0.1:7400", 3, ready=True)
@@ -283,3 +286,26 @@ async def test_a_hundred_at_once_are_looked_at_together(cluster, monitor):
     await cluster.commit(update(slice_of(unready=uids)))
     revision = cluster.store.revision
     assert await asyncio.gather(*questions) == [revision] * 100
+
+
+@monitored
+async def test_a_new_leader_waits_only_until_the_proxies_of_all_nodes_have_reported(cluster, monitor):
+    for name, kinds in {
+        "n1": [SERVICE_PROXY_READY, INGRESS_CONTROLLER_READY],
+        "n2": [SERVICE_PROXY_READY],
+    }.items():
+        await cluster.commit(create(node(name)))
+        stored = cluster.get(node(name))
+        for kind in kinds:
+            stored.status.conditions.add(type=kind, status="True")
+        await cluster.commit(update_status(stored))
+    await cluster.commit(create(slice_of(unready=["a"])))
+    # Another monitor is like that of a new leader.
+    monitor = ProxyMonitor(cluster.store, clock=cluster.clock, silence_seconds=2.0)
+    running = asyncio.create_task(monitor.run())
+    question = asyncio.create_task(monitor.wait_until_withdrawn("a"))
+    monitor.report("howbe-proxy/n1,n2", cluster.store.revision)
+    assert not await settled(question)
+    monitor.report("howbe-ingress/n1", cluster.store.revision)
+    assert await settled(question)
+    await cancel_and_wait(running)
