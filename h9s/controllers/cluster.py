@@ -180,6 +180,18 @@ class Cluster:
                 found.append(self.replicated_volumes.get("", claim.spec.volume_name))
         return list(filter(None, found))
 
+    def has_strategy_recreate(self, pod: core_pb2.Pod) -> bool:
+        """Return whether the pod belongs to a Deployment with the strategy Recreate."""
+        namespace, owner = pod.metadata.namespace, controller_of(pod)
+        if owner is None or owner.kind != "ReplicaSet":
+            return False
+        replica_set = self.replica_sets.get(namespace, owner.name)
+        top = None if replica_set is None else controller_of(replica_set)
+        if top is None or top.kind != "Deployment":
+            return False
+        deployment = self.deployments.get(namespace, top.name)
+        return deployment is not None and deployment.spec.strategy.type == "Recreate"
+
     def is_active_namespace(self, namespace: str) -> bool:
         """Return whether objects can be created in the namespace."""
         found = self.namespaces.get("", namespace)

@@ -7,7 +7,8 @@ import math
 from h9s._pb import core_pb2, meta_pb2
 from h9s.api import conditions
 from h9s.api.cluster.components import HOWBELET_STOPPED, NODE_SHUTDOWN, READY
-from h9s.api.workloads import pods
+from h9s.api.workloads import pods, shutdowns
+from h9s.api.workloads.single_pods import is_kept_apart
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.node_evictions import STOPPED_SECONDS
 
@@ -35,6 +36,35 @@ def awaited_until(cluster: Cluster, pod: core_pb2.Pod) -> float:
     if ready.reason == HOWBELET_STOPPED and pod.status.reason != pods.NODE_LOST:
         return ready.last_transition_time.seconds + STOPPED_SECONDS
     return -math.inf
+
+
+def is_guarded_by_volume(cluster: Cluster, pod: core_pb2.Pod) -> bool:
+    """Return whether a replacement from the same template may be created while the pod is still stopping.
+
+    It may if it has to go to another node, and needs a replicated volume there. It then gets its image and
+    its sandbox at once. But none of its containers starts before the volume has been handed over, which the
+    old pod's node does only when that pod has stopped.
+    """
+    node = cluster.nodes.get("", pod.spec.node_name)
+    if node is None or pods.was_created_with_node(pod):
+        return False
+    # A cordon can be lifted or tolerated, so it takes the writer's anti-affinity to rule the node out.
+    is_drained = node.spec.unschedulable and is_kept_apart(pod, pod.metadata.labels)
+    if not (is_drained or shutdowns.is_shutting_down(node)):
+        return False
+    mounted = _mounted_claims(pod)
+    return any(
+        record.spec.claim_name in mounted and record.status.primary == pod.spec.node_name
+        for record in cluster.records_of(pod)
+    )
+
+
+def _mounted_claims(pod: core_pb2.Pod) -> set[str]:
+    """Return the claims that a container mounts. A pod starts without the volumes of its other claims."""
+    names: set[str] = set()
+    for container in (*pod.spec.init_containers, *pod.spec.containers):
+        names.update(mount.name for mount in container.volume_mounts)
+    return {volume.persistent_volume_claim.claim_name for volume in pod.spec.volumes if volume.name in names}
 
 
 def affected_pods(

@@ -13,6 +13,9 @@ A pod is evicted at the earliest of three times:
 
 A pod that no other node could run is not evicted for its node's state, unless the machine shuts down. That
 would only restart it when the node is back.
+
+On a machine that shuts down, replicas do not wait for any timeout. Those that can serve until they are
+replaced are told to move (`rebalance/moves.py`), and the others are evicted at once.
 """
 
 from __future__ import annotations
@@ -35,7 +38,8 @@ from h9s.api.cluster.components import (
 )
 from h9s.api.details import NO_DETAILS, Details
 from h9s.api.objects import controller_of, key_of
-from h9s.api.workloads import pods
+from h9s.api.scheduling.rebalancing import is_marked_to_move, marked_to_move
+from h9s.api.workloads import pods, shutdowns
 from h9s.client import operations
 from h9s.controllers import lost_pods
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote, first_batch
@@ -92,6 +96,8 @@ class ObservedNode:
     staying: frozenset[str] = frozenset()
     #: The pods whose status has said that their node is lost, since it became not ready.
     told: frozenset[str] = frozenset()
+    #: While the machine shuts down: the pods that serve until their replacements are ready.
+    serving: frozenset[str] = frozenset()
 
     @property
     def is_lost(self) -> bool:
@@ -117,6 +123,8 @@ class _Case(enum.Enum):
     ALREADY_DELETED = enum.auto()
     #: The machine shuts down. The pod has not started and has no owner, so it starts when the node is back.
     AWAITS_REBOOT = enum.auto()
+    #: The machine shuts down. The pod serves until its replacement is ready, and its move then deletes it.
+    SERVES = enum.auto()
     #: The machine shuts down, and ends the pod in any case.
     SHUT_DOWN = enum.auto()
     #: Its replicated volume has its primary here. The replication controller moves the two together.
@@ -140,6 +148,7 @@ class _Treatment(enum.Enum):
 _TREATMENTS = {
     _Case.ALREADY_DELETED: _Treatment.LEAVE_ALONE,
     _Case.AWAITS_REBOOT: _Treatment.LEAVE_ALONE,
+    _Case.SERVES: _Treatment.LEAVE_ALONE,
     _Case.SHUT_DOWN: _Treatment.EVICT,
     _Case.FOLLOWS_VOLUME: _Treatment.LEAVE_ALONE,
     _Case.STAYS_QUIETLY: _Treatment.LEAVE_ALONE,
@@ -161,6 +170,8 @@ def decide(observed: ObservedNode) -> Decision:
         unmarked = [pod for pod in observed.pods if _needs_mark(observed, pod)]
         if unmarked:
             return _mark_not_ready(observed, node, first_batch(unmarked))
+        if moves := _start_moves(observed):
+            return Decision((operations.unchanged(node), *moves), requeue_after=0.0)
 
     # Evict the pods whose time is up, or else come back when that of the next one is.
     due: list[tuple[_Eviction, core_pb2.Pod]] = []
@@ -190,6 +201,8 @@ def eviction_order(pod: core_pb2.Pod) -> tuple[int, str, str]:
 def _needs_mark(observed: ObservedNode, pod: core_pb2.Pod) -> bool:
     """Return whether a pod on a lost node still gets traffic that it should not."""
     if pods.is_terminal(pod) or pod.metadata.uid in observed.marked:
+        return False
+    if pod.metadata.uid in observed.serving:
         return False
     if pod.metadata.uid in observed.connected:
         # The peer of its volume still reaches the machine, so the pod probably runs.
@@ -254,6 +267,9 @@ def _not_ready_eviction(observed: ObservedNode, node: core_pb2.Node, pod: core_p
 
     taint_key = taints.UNREACHABLE if ready.status == "Unknown" else taints.NOT_READY
     due = _due(observed, pod, taint_key, observed.not_ready_since, _timeout(observed, pod, ready.reason))
+    if ready.reason == NODE_SHUTDOWN and shutdowns.is_replica(pod) and not pods.is_critical(pod):
+        # Its howbelet is stopping it, whatever it tolerates. So its replacement can get ready meanwhile.
+        due = observed.now
     if due is None:
         return None
 
@@ -277,6 +293,8 @@ def _case_of(observed: ObservedNode, node: core_pb2.Node, pod: core_pb2.Pod, *, 
         is_explained = pod.status.reason == pods.NODE_LOST
         if is_explained or not lost_pods.obstacle(pod, observed.volumes):
             return _Case.ALREADY_DELETED
+    if uid in observed.serving:
+        return _Case.SERVES
     if is_shutdown:
         has_not_started = pod.status.phase in ("", pods.PENDING)
         return _Case.AWAITS_REBOOT if has_not_started and controller_of(pod) is None else _Case.SHUT_DOWN
@@ -341,6 +359,13 @@ def _mark_not_ready(observed: ObservedNode, node: core_pb2.Node, members: Sequen
         _with_condition(pod, "Ready", "False", _NODE_NOT_READY, message, observed.time) for pod in members
     )
     return Decision((guard, *marks), requeue_after=0.0)
+
+
+def _start_moves(observed: ObservedNode) -> list[api_pb2.Operation]:
+    """Return the writes that tell the next batch of the pods that keep serving to move."""
+    serving = [pod for pod in observed.pods if pod.metadata.uid in observed.serving]
+    waiting = [pod for pod in serving if not is_marked_to_move(pod)]
+    return [operations.update(marked_to_move(pod)) for pod in first_batch(waiting)]
 
 
 def _evict(

@@ -19,7 +19,7 @@ from h9s.api import conditions
 from h9s.api.cluster.components import RUNTIME_UNAVAILABLE
 from h9s.api.volumes import replication, storage
 from h9s.api.volumes.last_copies import can_do_without
-from h9s.api.workloads import pods
+from h9s.api.workloads import pods, shutdowns
 from h9s.api.workloads.single_pods import may_be_replaced
 from h9s.clock import now_timestamp
 from h9s.controllers import lost_pods
@@ -130,11 +130,20 @@ class NodeLifecycleController(Controller[str]):
                 given_up_since=self._given_up_since.get(key, {}),
                 staying=staying,
                 told=frozenset(self._told.get(key, ())),
+                serving=self._serving(members) - staying if shutdowns.is_shutting_down(node) else frozenset(),
             )
         )
         if announcement is None:
             return decision
         return Decision(decision.operations, (announcement, *decision.event_notes), decision.requeue_after)
+
+    def _serving(self, members: Iterable[core_pb2.Pod]) -> frozenset[str]:
+        """Return the uids of the pods that may run beside their replacements."""
+        return frozenset(
+            pod.metadata.uid
+            for pod in members
+            if shutdowns.may_serve_until_replaced(pod) and not self._cluster.has_strategy_recreate(pod)
+        )
 
     def _staying(self, node: str, members: Iterable[core_pb2.Pod]) -> frozenset[str]:
         """Return the uids of the active pods that no other node could run.

@@ -25,6 +25,7 @@ from h9s._pb.image_pulls_pb2 import ImagePull
 from h9s.api.conditions import GATED_MESSAGE
 from h9s.api.objects import Key, key_of
 from h9s.api.workloads import pods
+from h9s.api.workloads.shutdowns import is_shutting_down
 from h9s.placement.cluster import Cluster, ObservedPod, observed_pod
 from h9s.placement.image_locality import PULL_COST, ImageLocality
 from h9s.placement.node import observed_node
@@ -476,8 +477,27 @@ class SchedulingState:
             for binding in bindings
         )
         return VolumeBinding(
-            self._storage.objects, pod_claims, assumed=assumed, nodes_using=self._storage.nodes_using
+            self._storage.objects,
+            pod_claims,
+            assumed=assumed,
+            nodes_using=self._storage.nodes_using,
+            nodes_keeping=self._nodes_keeping,
         )
+
+    def _nodes_keeping(self, claim: Key) -> list[str]:
+        """Return the nodes that the claim's replicated volume has to stay on, because of the pods there.
+
+        A deleted pod keeps it too, so that its replacement causes no needless switchover. It does not if its
+        node is cordoned or shuts down: the replacement then goes to the other copy at once, and waits there.
+        """
+        staying, ending = [], []
+        for key, name in self._storage.pods_using(claim).items():
+            node = self._nodes.get(name)
+            if not self._assigned[key].metadata.HasField("deletion_timestamp"):
+                staying.append(name)
+            elif node is None or not (node.spec.unschedulable or is_shutting_down(node)):
+                ending.append(name)
+        return staying or ending
 
     # -- queues
 

@@ -100,16 +100,18 @@ class VolumeBinding(Generic[K]):
         *,
         assumed: Iterable[tuple[str, ClaimBinding]] = (),
         nodes_using: Callable[[ClaimKey], Iterable[str]] = lambda _: (),
+        nodes_keeping: Callable[[ClaimKey], Iterable[str]] = lambda _: (),
     ) -> None:
         """Begin a round.
 
         `pod_claims` has the claims of the pending pods that have any. `assumed` are the node names and
         bindings that are being written, and are not in `objects` yet. `nodes_using` returns the nodes of the
-        pods that use a claim.
+        pods that use a claim, and `nodes_keeping` those of them that a replicated volume cannot leave.
         """
         self._objects = objects
         self._pod_claims = pod_claims
         self._nodes_using = nodes_using
+        self._nodes_keeping = nodes_keeping
         #: Volumes reserved here, and nodes on which a claim's volume will be provisioned.
         self._reserved_volumes: dict[str, ClaimKey] = {}
         self._provisioning_nodes: dict[ClaimKey, str] = {}
@@ -168,11 +170,11 @@ class VolumeBinding(Generic[K]):
             return f'persistentvolumeclaim "{name}" is being deleted'
         if key in pod_claims.ephemeral and not _is_owned_by(claim, pod_claims.pod_uid):
             return f'persistentvolumeclaim "{name}" was not created for the pod'
-        used_on = frozenset({*self._used_claims.get(key, ()), *self._nodes_using(key)})
-        if storage.ONE_POD_ONLY in claim.spec.access_modes and used_on:
+        placed_on = self._used_claims.get(key, ())
+        if storage.ONE_POD_ONLY in claim.spec.access_modes and (placed_on or any(self._nodes_using(key))):
             return f'persistentvolumeclaim "{name}" is for one pod only (ReadWriteOncePod), and in use'
         if claim.spec.volume_name:
-            return self._bound_claim(claim, used_on)
+            return self._bound_claim(claim, frozenset({*placed_on, *self._nodes_keeping(key)}))
         if storage.class_of(claim) is None:
             # The controller is about to set the default class: no need to wait for that.
             default = storage.default_class(self._objects.classes.values())
@@ -209,7 +211,7 @@ class _ClaimState:
     storage_class: volumes_pb2.StorageClass | None = None
     #: Where a volume is being provisioned.
     selected_node: str = ""
-    #: The nodes of the claim's other pods.
+    #: The nodes on which other pods of the claim keep its volume, if that is replicated.
     used_on: frozenset[str] = frozenset()
 
     @property

@@ -4,7 +4,7 @@ node."""
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from h9s._pb import volumes_pb2
@@ -74,6 +74,10 @@ class StorageCache:
     def nodes_using(self, claim: ClaimKey) -> Iterable[str]:
         """Return the nodes of the pods that use the claim."""
         return self._pods.get(claim, {}).values()
+
+    def pods_using(self, claim: ClaimKey) -> Mapping[ClaimKey, str]:
+        """Return the pods that use the claim, each with its node."""
+        return self._pods.get(claim, {})
 
 
 def is_relevant(obj: Any, claims: PodClaims) -> bool:

@@ -22,7 +22,7 @@ from cluster.sim.trace import Trace
 from cluster.sim.whole.calls import ApiNetwork, Process
 from cluster.sim.whole.invariants import Invariants
 from cluster.sim.whole.loop import SimLoop
-from cluster.sim.whole.nodes import NodeSpec, SimRuntime, run_howbelet
+from cluster.sim.whole.nodes import NodeSpec, PowerButton, SimRuntime, run_howbelet
 from h9s import pki
 from h9s._pb import core_pb2
 from h9s.api.kinds import ApiObject, M
@@ -96,6 +96,7 @@ class SimCluster:
         self.refused: set[str] = set()
         self.network = ApiNetwork(self._new_rng())
         self._processes: dict[tuple[str, str], Process] = {}
+        self._buttons: dict[str, PowerButton] = {}
         self.admin = self._client(Process(self.network, "", _credential("admin", pki.ROLE_ADMIN).certificate))
 
     @property
@@ -147,6 +148,14 @@ class SimCluster:
             await self.kill(machine, program)
         if machine in self.runtimes:
             self.runtimes[machine].lose_power()
+
+    async def shut_down(self, machine: str) -> None:
+        """The machine's howbelet ends its pods in order, and then the machine stops."""
+        self.trace(f"{machine} shuts down")
+        button = self._buttons[machine]
+        button.pressed.set()
+        await button.done.wait()
+        await self.power_off(machine)
 
     async def kill(self, machine: str, program: str) -> None:
         """Kill a program if it runs."""
@@ -256,8 +265,9 @@ class SimCluster:
             )
         if node.name in self.servers:
             node = replace(node, labels={**node.labels, SERVER_LABEL: "true"})
+        button = self._buttons[machine] = PowerButton()
         async with self._client(process, BatchingClient) as client:
-            await run_howbelet(node, client, self.runtimes[machine], self._folder / machine, address)
+            await run_howbelet(node, client, self.runtimes[machine], self._folder / machine, address, button)
 
     async def _run_elected(self, process: Process, program: str) -> None:
         async with (

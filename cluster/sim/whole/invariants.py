@@ -44,7 +44,7 @@ class Invariants:
         self._now = asyncio.get_running_loop().time
         #: When each app last lost a ready pod other than by its own controller.
         self._disturbed_at: dict[str, float] = {}
-        #: Uids of the pods whose node was not ready at some time.
+        #: Uids of the pods whose node was lost at some time.
         self._lost: set[str] = set()
         #: Set while nothing is wrong with any node. One that loses its Ready would soon lose its pods.
         self.nodes_must_stay_ready = False
@@ -70,15 +70,13 @@ class Invariants:
                 stored[namespace, name] = new
             if _state(old) != _state(new):
                 self._trace(f"{record.revision} {record.author}: {kind.kind} {name} is {_state(new)}")
-            if isinstance(new, Node) and not _is_healthy(new):
-                if self.nodes_must_stay_ready:
-                    self._fail(f"revision {record.revision}: {name} is not ready, although it works")
+            if isinstance(new, Node) and not _is_healthy(new) and self.nodes_must_stay_ready:
+                self._fail(f"revision {record.revision}: {name} is not ready, although it works")
+            if isinstance(new, Node) and _is_lost(new):
                 self._lost |= {each.metadata.uid for each in self.objects(Pod) if each.spec.node_name == name}
             if isinstance(new, Pod):
                 self._pods[new.metadata.uid] = new
-                if new.spec.node_name and not _is_healthy(
-                    self._stored[Node].get(("", new.spec.node_name), Node())
-                ):
+                if new.spec.node_name and _is_lost(self._stored[Node].get(("", new.spec.node_name), Node())):
                     self._lost.add(new.metadata.uid)
                 for violation in self._check_pod(old or Pod(), new, record.author):
                     self._fail(f"revision {record.revision}: {name} {violation}")
@@ -278,6 +276,11 @@ def _is_healthy(obj: Pod | Node) -> bool:
     return not _is_deleted(obj) and any(
         (each.type, each.status) == ("Ready", "True") for each in obj.status.conditions
     )
+
+
+def _is_lost(node: Node) -> bool:
+    """A machine that shuts down still reports the end of its pods, so nothing may run beside them."""
+    return not _is_healthy(node) and all(each.reason != "NodeShutdown" for each in node.status.conditions)
 
 
 def _state(obj: Any) -> str:

@@ -63,8 +63,16 @@ class SimRuntime(FakeRuntime):
             self.lose_sandbox(sandbox, leave_dead=True)
 
 
+@dataclass(frozen=True)
+class PowerButton:
+    """Asks a howbelet for an orderly shutdown, and tells when it has ended its pods."""
+
+    pressed: asyncio.Event = field(default_factory=asyncio.Event)
+    done: asyncio.Event = field(default_factory=asyncio.Event)
+
+
 async def run_howbelet(
-    node: NodeSpec, client: Client, runtime: SimRuntime, folder: Path, address: str = "127.0.0.1"
+    node: NodeSpec, client: Client, runtime: SimRuntime, folder: Path, address: str, button: PowerButton
 ) -> NoReturn:
     """Run until cancelled. It touches nothing of the real machine but `folder`."""
     settings = HowbeletSettings(
@@ -85,4 +93,13 @@ async def run_howbelet(
         client, runtime, clock=client.clock, data_dir=folder, settings=settings, disk=InlineExecutor()
     )
     info = replace(await runtime.prepare(), cpu_millis=node.cpu_millis, memory_bytes=node.memory_mib << 20)
-    await howbelet.run(info)
+    async with asyncio.TaskGroup() as group:
+        group.create_task(_shut_down(howbelet, button))
+        await howbelet.run(info)
+    raise AssertionError("a howbelet does not end")
+
+
+async def _shut_down(howbelet: Howbelet, button: PowerButton) -> None:
+    await button.pressed.wait()
+    await howbelet.shut_down()
+    button.done.set()

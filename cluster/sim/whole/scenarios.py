@@ -17,6 +17,7 @@ from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.client import operations
 from h9s.client.election import NAMESPACE
+from h9s.concurrency.time_limit import time_limit
 from h9s.errors import (
     AlreadyExistsError,
     ConflictError,
@@ -94,7 +95,31 @@ async def hanging_apiservers(cluster: SimCluster, rng: random.Random) -> None:
         await asyncio.sleep(rng.uniform(2.0, 8.0))
 
 
-SCENARIOS = (zone_outage, flapping_node, leaders_killed_in_rollout, back_after_a_week, hanging_apiservers)
+async def orderly_shutdowns(cluster: SimCluster, rng: random.Random) -> None:
+    """One or two machines shut down at about the same time, perhaps in a rollout. Some lose their power
+    before they are done."""
+
+    async def shut_down(name: str) -> None:
+        await asyncio.sleep(rng.uniform(0.0, 3.0))
+        with suppress(TimeoutError):
+            async with time_limit(rng.choice((None, None, rng.uniform(0.0, 4.0)))):
+                await cluster.shut_down(name)
+        await cluster.power_off(name)
+        await asyncio.sleep(rng.uniform(1.0, 25.0))
+        await cluster.power_on(name)
+
+    rollouts = [_roll_out(cluster)] if rng.random() < 0.3 else []
+    await asyncio.gather(*rollouts, *map(shut_down, rng.sample(cluster.machines, rng.randint(1, 2))))
+
+
+SCENARIOS = (
+    zone_outage,
+    flapping_node,
+    leaders_killed_in_rollout,
+    back_after_a_week,
+    hanging_apiservers,
+    orderly_shutdowns,
+)
 
 
 async def _lose(cluster: SimCluster, rng: random.Random, *machines: str) -> None:

@@ -136,6 +136,11 @@ def dependencies(pod: core_pb2.Pod) -> dict[str, str]:
     """Return the services that the pod still waits for before it is scheduled, each with its condition."""
     if all(gate.name != DEPENDS_ON for gate in pod.spec.scheduling_gates):
         return {}
+    return declared_dependencies(pod)
+
+
+def declared_dependencies(pod: core_pb2.Pod) -> dict[str, str]:
+    """Return the services in the `depends_on` of the pod's service, each with its condition."""
     entries = pod.metadata.annotations.get(DEPENDS_ON, "").split(",")
     pairs = (entry.partition("=") for entry in entries)
     return {name: condition or STARTED for name, _, condition in pairs if name}

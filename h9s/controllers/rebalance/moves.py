@@ -7,20 +7,27 @@ to the ReplicaSet, so the ReplicaSet never has a pod too many or too few.
 The ReplicaSet is a second owner of the new pod from the start, so that the scheduler places that pod like the
 ReplicaSet's others. It also gets the new pod if the old one ends early, because a disruption budget may have
 counted on the new pod.
+
+A pod also moves when its machine shuts down. It cannot stay then, so no budget protects it, and it is deleted
+also if the move fails or takes too long.
 """
 
 from __future__ import annotations
 
 import copy
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import ClassVar
 
-from h9s._pb import apps_pb2, core_pb2
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb import api_pb2, apps_pb2, core_pb2, meta_pb2
+from h9s.api import conditions
+from h9s.api.cluster.components import NODE_SHUTDOWN
 from h9s.api.objects import Key, controller_of, is_controlled_by, key_of, new_controller_ref, new_owner_ref
 from h9s.api.scheduling.priorities import NEVER
 from h9s.api.scheduling.rebalancing import MOVE, MOVE_FAILED, MOVE_STARTED, MOVED_FROM, is_marked_to_move
-from h9s.api.workloads import pods
+from h9s.api.workloads import pods, shutdowns
 from h9s.client import operations
 from h9s.controllers.adoption import pod_for, with_controller, without_owners
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
@@ -43,10 +50,13 @@ class ObservedMove:
     replacements: Sequence[core_pb2.Pod]
     #: Seconds since 1970.
     now: float
+    #: Whether the pod's machine shuts down.
+    must_leave: bool = False
 
 
 def decide(observed: ObservedMove) -> Decision:
-    """Return the next step of the move. A move that is given up leaves the old pod as it is."""
+    """Return the next step of the move. A move that is given up leaves the old pod as it is, if it can
+    stay."""
     pod, workload = observed.pod, observed.workload
     if not pods.is_active(pod):
         # The old pod has ended early. Release its replacements, so that the ReplicaSet adopts them.
@@ -61,6 +71,8 @@ def decide(observed: ObservedMove) -> Decision:
         return _start(observed, workload)
     new = observed.replacements[0]
     age = observed.now - new.metadata.creation_timestamp.seconds
+    if observed.must_leave:
+        return _leave(observed, workload, new, age)
     is_late = age >= READY_SECONDS + workload.spec.min_ready_seconds
     if new.spec.node_name == pod.spec.node_name:
         return _give_up(observed, "the scheduler chose the same node again")
@@ -80,14 +92,57 @@ def decide(observed: ObservedMove) -> Decision:
         # A disruption budget takes a moment to count the new pod.
         return _give_up(observed, error.message) if is_late else Decision(requeue_after=_POLL_SECONDS)
 
-    adopted = with_controller(workload, without_owners(new, {pod.metadata.uid}))
-    message = (
-        f"{pod.metadata.name} on {pod.spec.node_name} is now {new.metadata.name} on {new.spec.node_name}"
-    )
-    return Decision(
-        (operations.unchanged(pod), operations.evict(pod), operations.update(adopted)),
-        (EventNote(new, "Normal", "Moved", message),),
+    return replace(
+        _hand_over(pod, (operations.unchanged(pod), operations.evict(pod)), workload, new),
         if_refused=if_refused,
+    )
+
+
+def _leave(
+    observed: ObservedMove,
+    workload: apps_pb2.ReplicaSet | apps_pb2.ReplicationController,
+    new: core_pb2.Pod,
+    age: float,
+) -> Decision:
+    """Return the next step of the move off a machine that shuts down. `age` is that of the new pod."""
+    pod = observed.pod
+    if pods.is_unschedulable(new) and not new.spec.node_name:
+        # The ReplicaSet's own replacement may preempt other pods, which this one may not.
+        return _give_up(observed, "its replacement does not fit on any node")
+    if pods.is_terminal(new):
+        return _give_up(observed, "its replacement has ended")
+    # The time limit is for a machine that loses its power meanwhile, and so reports nothing more.
+    may_wait = pods.is_ready(pod) and age < shutdowns.SERVING_SECONDS and not _trouble(new)
+    if may_wait and not pods.is_ready(new):
+        return Decision(requeue_after=_POLL_SECONDS)
+    return _hand_over(pod, _deletion(observed), workload, new)
+
+
+def _deletion(observed: ObservedMove) -> tuple[api_pb2.Operation, ...]:
+    """Return the writes that delete the pod of a machine that shuts down. They fail if the pod has
+    changed."""
+    pod = copy.deepcopy(observed.pod)
+    message = f"node {pod.spec.node_name} is shutting down"
+    condition = meta_pb2.Condition(
+        type="DisruptionTarget", status="True", reason=NODE_SHUTDOWN, message=message
+    )
+    conditions.set_condition(pod.status.conditions, condition, Timestamp(seconds=int(observed.now)))
+    return operations.update_status(pod), operations.delete(pod)
+
+
+def _hand_over(
+    pod: core_pb2.Pod,
+    removal: Sequence[api_pb2.Operation],
+    workload: apps_pb2.ReplicaSet | apps_pb2.ReplicationController,
+    new: core_pb2.Pod,
+) -> Decision:
+    """Return the commit that removes the old pod, and gives the new one to the workload."""
+    adopted = with_controller(workload, without_owners(new, {pod.metadata.uid}))
+    where = new.spec.node_name or "no node"
+    message = f"{pod.metadata.name} on {pod.spec.node_name} is now {new.metadata.name} on {where}"
+    return Decision(
+        (*removal, operations.update(adopted)),
+        (EventNote(new, "Normal", "Moved", message),),
     )
 
 
@@ -121,7 +176,14 @@ def _start(
 
 
 def _give_up(observed: ObservedMove, why: str) -> Decision:
-    """End the move: delete the replacement, and record the time and the reason in the old pod."""
+    """End the move: delete the replacement, and record the time and the reason in the old pod. An old pod
+    that cannot stay is deleted too, and its workload then replaces it."""
+    if observed.must_leave:
+        message = f"it stops before a replacement is ready: {why}"
+        return Decision(
+            (*_deletion(observed), *map(operations.delete_unchanged, observed.replacements)),
+            (EventNote(observed.pod, "Warning", "MoveFailed", message),),
+        )
     pod = copy.deepcopy(observed.pod)
     for name in (MOVE, MOVE_STARTED):
         pod.metadata.annotations.pop(name, "")
@@ -155,7 +217,8 @@ class MoveController(Controller[Key]):
             if each.metadata.namespace == key[0] and MOVED_FROM in each.metadata.annotations
             if not each.metadata.HasField("deletion_timestamp")
         ]
-        return decide(ObservedMove(pod, workload, replacements, self._clock.wall()))
+        must_leave = shutdowns.is_shutting_down(cluster.nodes.get("", pod.spec.node_name))
+        return decide(ObservedMove(pod, workload, replacements, self._clock.wall(), must_leave))
 
 
 def _keys_of_pod(pod: core_pb2.Pod) -> Iterable[Key]:

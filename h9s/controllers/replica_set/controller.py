@@ -15,7 +15,7 @@ from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, earliest
 from h9s.controllers.deployment.rollout import is_recreated
-from h9s.controllers.ending_pods import affected_pods, awaited_until, is_ending
+from h9s.controllers.ending_pods import affected_pods, awaited_until, is_ending, is_guarded_by_volume
 from h9s.controllers.replica_set.decide import FAILURE, ObservedReplicaSet, R, decide
 from h9s.controllers.workloads import WorkloadController
 
@@ -85,7 +85,8 @@ class ReplicaSetController(PodReplicasController[apps_pb2.ReplicaSet]):
     """Keeps the wanted number of pods for each ReplicaSet. Its keys are those of ReplicaSets.
 
     With the strategy Recreate, a deleted pod is replaced only when it has ended, unlike in Kubernetes: people
-    choose that strategy so that two pods never use the same files. A lost node is not waited for.
+    choose that strategy so that two pods never use the same files. A lost node is not waited for. Nor is a
+    pod whose replicated volume holds its replacement back anyway (`is_guarded_by_volume`).
     """
 
     name: ClassVar[str] = "replicaset"
@@ -102,7 +103,8 @@ class ReplicaSetController(PodReplicasController[apps_pb2.ReplicaSet]):
         if deployment is None or not is_recreated(deployment):
             return []
         members = cluster.pods_by_controller.get(replica_set.metadata.uid)
-        return [awaited_until(cluster, pod) for pod in filter(is_ending, members)]
+        awaited = [pod for pod in members if is_ending(pod) and not is_guarded_by_volume(cluster, pod)]
+        return [awaited_until(cluster, pod) for pod in awaited]
 
     def _keys_of_lost_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> Iterable[Key]:
         return [key for pod in affected_pods(self._cluster, old, new) for key in self._keys_of_part(pod)]

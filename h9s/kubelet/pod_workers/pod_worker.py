@@ -222,8 +222,9 @@ class PodWorker:
         if pods.is_terminal(pod) and not self.observed.running:
             await self._context.run_options.release(self.uid)
         self._report(pod, observed, pod_actions, now)
-        if self._sync_state.shutdown_at is not None and not self.observed.running:
-            # Other nodes wait for its replicated volumes, and removing many sandboxes takes a while.
+        has_to_end = pod.metadata.HasField("deletion_timestamp") or self._sync_state.shutdown_at is not None
+        if has_to_end and not self.observed.running:
+            # Other nodes wait for its replicated volumes, and removing sandboxes takes a while.
             await self._context.run_options.release_replicated(self.uid)
         if self._sync_state.eviction is not None and not self.observed.running:
             # Release the volumes without waiting until the API has stored the pod's end. An apiserver on this

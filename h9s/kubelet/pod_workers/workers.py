@@ -3,23 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import logging
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from contextlib import aclosing
 from typing import NoReturn
 
-from h9s.api.workloads import pods
-from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.pod_workers.pod_worker import PodWorker
+from h9s.kubelet.pod_workers.shutdown import Shutdown
 from h9s.kubelet.pod_workers.worker_context import WorkerContext
 from h9s.kubelet.probes.manager import ProbeManager
 from h9s.kubelet.status.termination_messages import TerminationMessages
-
-logger = logging.getLogger(__name__)
-
-#: When the machine shuts down: how long killing containers after their grace period may take.
-_KILL_SECONDS = 2.0
 
 
 class PodWorkers:
@@ -30,7 +23,7 @@ class PodWorkers:
         self.message_folder = context.data_dir / "messages"
         self.by_uid: dict[str, PodWorker] = {}
         self._group: asyncio.TaskGroup | None = None
-        self._is_shutting_down = False
+        self._shutdown: Shutdown | None = None
 
     def start(self, group: asyncio.TaskGroup, shared: WorkerContext) -> None:
         """Let workers run from now on, as tasks of this group."""
@@ -40,6 +33,9 @@ class PodWorkers:
         """Wake the pod's worker; make one if it has none. It does nothing before `start`."""
         if self._group is None:
             return
+        if self._shutdown is not None:
+            # This comes first, so that the worker already knows if its pod has to end.
+            self._shutdown.notice_change()
         worker = self.by_uid.get(uid)
         if worker is None:
             worker = self.by_uid[uid] = self._new_worker(uid)
@@ -63,31 +59,11 @@ class PodWorkers:
         raise AssertionError("a runtime's events do not end")
 
     async def end_all(self) -> None:
-        """End all pods within the time that the settings allow: first the ordinary ones, then the critical
-        ones. A pod that arrives after this call is not started."""
+        """End all pods within the time that the settings allow. A pod that arrives after this call is not
+        started."""
         self.wake_all(self._context.desired.uids())
-        self._is_shutting_down = True
-        critical = [worker for worker in self.by_uid.values() if self._is_critical(worker.uid)]
-        ordinary = [worker for worker in self.by_uid.values() if worker not in critical]
-        total = self._context.settings.shutdown_grace_seconds
-        for_critical = min(self._context.settings.shutdown_grace_critical_seconds, total) if critical else 0.0
-        await self._end(ordinary, total - for_critical)
-        await self._end(critical, for_critical)
-
-    async def _end(self, workers: Collection[PodWorker], seconds: float) -> None:
-        """End these pods at the same time, within `seconds`."""
-        for worker in workers:
-            worker.shut_down(self._context.clock.wall() + seconds)
-        try:
-            async with time_limit(seconds + _KILL_SECONDS):
-                await asyncio.gather(*(worker.ended.wait() for worker in workers))
-        except TimeoutError:
-            left = [str(worker.observed.identity) for worker in workers if not worker.ended.is_set()]
-            logger.warning("pods that have not ended in time: %s", ", ".join(left))
-
-    def _is_critical(self, uid: str) -> bool:
-        pod = self._context.desired.get(uid)
-        return pod is not None and pods.is_critical(pod)
+        self._shutdown = Shutdown(self._context)
+        await self._shutdown.end(list(self.by_uid.values()))
 
     def _new_worker(self, uid: str) -> PodWorker:
         context = self._context
@@ -97,7 +73,7 @@ class PodWorkers:
         worker = PodWorker(
             uid, self._shared, probes, TerminationMessages(uid, context.runtime, self.message_folder)
         )
-        if self._is_shutting_down:
+        if self._shutdown is not None:
             worker.shut_down(context.clock.wall())
         return worker
 

@@ -3,14 +3,20 @@ pure.
 
 A pod that has run fails, so that its owner replaces it on another node. So does a new pod that was bound
 meanwhile, unless nobody would replace it elsewhere: then it waits for the node's return.
+
+A pod gets its stop signal only when it is not needed any more (`is_needed`), or has no time left to spare.
 """
 
 from __future__ import annotations
 
+import enum
+from collections.abc import Iterable
+
 from h9s._pb import core_pb2, meta_pb2
 from h9s.api.cluster.components import NODE_SHUTDOWN
 from h9s.api.objects import controller_of
-from h9s.api.workloads import pods
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL, declared_dependencies
+from h9s.api.workloads import pods, shutdowns
 from h9s.kubelet.containers.container_config import grace_seconds
 from h9s.kubelet.pods.restart_policy import is_finished
 from h9s.kubelet.pods.sync_state import PodSyncState
@@ -24,6 +30,51 @@ _MESSAGES = {
 }
 #: The condition that tells that a pod did not fail by itself.
 DISRUPTION_TARGET = "DisruptionTarget"
+
+
+class Outlook(enum.Enum):
+    """Whether other machines can take over the pods of the one that shuts down."""
+
+    #: The apiservers have not answered yet.
+    UNKNOWN = enum.auto()
+    REPLACEMENTS = enum.auto()
+    #: No other node is ready, or no apiserver answers.
+    NO_REPLACEMENTS = enum.auto()
+
+
+def is_needed(pod: core_pb2.Pod, running: Iterable[core_pb2.Pod], outlook: Outlook) -> bool:
+    """Return whether the pod should keep running for now. `running` are the machine's pods that still run.
+
+    If replacements can come, a pod without data serves until its own is ready. A database stops at once,
+    because its replacement can only start afterwards. If none can come, a stack's services stop in the
+    reverse order of `depends_on`, so that an application can still save its work.
+    """
+    if not pods.is_active(pod) or pods.is_on_lost_node(pod):
+        # The controllers have ended the wait.
+        return False
+    if outlook is not Outlook.NO_REPLACEMENTS and shutdowns.may_serve_until_replaced(pod):
+        return True
+    return outlook is not Outlook.REPLACEMENTS and any(_depends_on(each, pod) for each in running)
+
+
+def _depends_on(dependent: core_pb2.Pod, pod: core_pb2.Pod) -> bool:
+    own, other = dependent.metadata, pod.metadata
+    is_same_stack = (own.namespace, own.labels.get(STACK_LABEL)) == (
+        other.namespace,
+        other.labels.get(STACK_LABEL),
+    )
+    return is_same_stack and other.labels.get(SERVICE_LABEL) in declared_dependencies(dependent)
+
+
+def spare_seconds(pod: core_pb2.Pod, seconds: float) -> float:
+    """Return how long a pod that has to end within `seconds` can wait with its stop.
+
+    A pod with data keeps its whole grace period. Any other keeps at most half of the time, since the default
+    grace period would leave it none to wait.
+    """
+    grace = float(grace_seconds(pod))
+    kept = grace if shutdowns.has_data(pod) else min(grace, seconds / 2)
+    return min(max(seconds - kept, 0.0), shutdowns.SERVING_SECONDS)
 
 
 def remaining_grace(pod: core_pb2.Pod, sync_state: PodSyncState) -> float:

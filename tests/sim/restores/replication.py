@@ -90,6 +90,9 @@ class Replication:
 
     release_pods = release
 
+    async def shut_down(self) -> None:
+        """The peer takes over once the machine is off."""
+
     def uids(self) -> set[str]:
         return {uid for _, uid in self._pods}
 

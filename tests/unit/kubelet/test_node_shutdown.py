@@ -6,9 +6,11 @@ import asyncio
 
 from h9s._pb import core_pb2
 from h9s.api import conditions
+from h9s.api.stacks.stack_labels import DEPENDS_ON, SERVICE_LABEL, STACK_LABEL
 from h9s.api.workloads.pods import is_ready
 from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.replication.manager import ReplicationManager
+from tests.builders.nodes import node as other_node
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import assigned_pod
@@ -175,3 +177,80 @@ async def test_without_a_runtime_the_shutdown_ends_in_time(tmp_path):
         began = asyncio.get_running_loop().time()
         await node.howbelet.shut_down()
         assert asyncio.get_running_loop().time() - began < 35
+
+
+def service(name: str, *, needs: str = "", stack: str = "shop", grace: int = 10) -> core_pb2.Pod:
+    """Return the pod of a stack's service that has data. Its container has the name of the service."""
+    pod = owned(assigned_pod(uid=name, name=name, termination_grace_period_seconds=grace))
+    pod.spec.containers[0].name = name
+    pod.spec.volumes.add(name="data").persistent_volume_claim.claim_name = name
+    pod.metadata.labels.update({STACK_LABEL: stack, SERVICE_LABEL: name})
+    pod.metadata.annotations[DEPENDS_ON] = needs
+    return pod
+
+
+async def running_after_5_seconds(node: Node, *pods: core_pb2.Pod) -> set[str]:
+    """Shut the machine down with these pods, of which `app` ignores its stop signal."""
+    await running(node, *pods)
+    node.runtime.stubborn = {"app"}
+    shutdown = asyncio.create_task(node.howbelet.shut_down())
+    await asyncio.sleep(5)
+    names = {run.name for run in node.runtime.running()}
+    await shutdown
+    assert not node.running()
+    return names
+
+
+@virtual
+async def test_without_another_machine_services_stop_in_the_reverse_order_of_depends_on(tmp_path):
+    async with Node(tmp_path) as node:
+        pods = [service("app", needs="api,cache"), service("api", needs="db=service_healthy"), service("db")]
+        assert await running_after_5_seconds(node, *pods, service("cache", stack="blog")) == {
+            "app",
+            "api",
+            "db",
+        }
+
+
+@virtual
+async def test_a_database_that_can_be_replaced_does_not_wait_for_its_application(tmp_path):
+    async with Node(tmp_path) as node:
+        node.api.objects.put(other_node("n2", ready="True"))
+        assert await running_after_5_seconds(node, service("app", needs="db"), service("db")) == {"app"}
+
+
+@virtual
+async def test_a_database_gives_up_none_of_its_grace_period_for_that_order(tmp_path):
+    async with Node(tmp_path) as node:
+        pods = [service("app", needs="db"), service("db", grace=60)]
+        assert await running_after_5_seconds(node, *pods) == {"app"}
+
+
+@virtual
+async def test_a_pod_stops_waiting_for_its_replacement_when_the_apiservers_go_away(tmp_path):
+    async with Node(tmp_path) as node:
+        node.api.objects.put(other_node("n2", ready="True"))
+        await running(node, owned(assigned_pod()))
+        shutdown = asyncio.create_task(node.howbelet.shut_down())
+        await asyncio.sleep(3)
+        assert node.running()
+        assert is_ready(found(node, "web"))
+        node.go_away()
+        await until(lambda: not node.running(), seconds=7)
+        await shutdown
+
+
+@virtual
+async def test_a_pod_stops_at_once_if_the_controllers_take_it_out_of_service(tmp_path):
+    """Those of 0.4.0 do that with every pod."""
+    async with Node(tmp_path) as node:
+        node.api.objects.put(other_node("n2", ready="True"))
+        await running(node, owned(assigned_pod()))
+        shutdown = asyncio.create_task(node.howbelet.shut_down())
+        await asyncio.sleep(1)
+        pod = found(node, "web")
+        (ready,) = (each for each in pod.status.conditions if each.type == "Ready")
+        ready.status, ready.reason = "False", "NodeNotReady"
+        node.put(pod)
+        await until(lambda: not node.running(), seconds=1)
+        await shutdown
