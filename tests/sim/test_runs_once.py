@@ -13,10 +13,10 @@ from cluster.sim.whole.cluster import HOWBELET, SimCluster, simulate
 from cluster.sim.whole.scenarios import renew
 from h9s._pb.apps_pb2 import Deployment, StatefulSet
 from h9s._pb.core_pb2 import Node, Pod
-from h9s.api.cluster.components import NODE_SHUTDOWN
 from h9s.api.workloads.single_pods import WRITER_LABEL
 from h9s.client import operations
 from h9s.compose.conversion.placement import on_machine_of
+from h9s.concurrency.tasks import cancel_and_wait
 from h9s.controllers.node_evictions import STOPPED_SECONDS
 from h9s.controllers.pod_gc import OUT_OF_SERVICE
 from h9s.diagnosis.reading import Reader
@@ -295,11 +295,12 @@ def test_the_new_version_of_a_stacks_only_writer_waits_for_the_old_pod_on_its_ma
 def test_the_new_version_of_a_stacks_only_writer_waits_out_the_grace_period_during_a_shutdown() -> None:
     async def story(cluster: SimCluster) -> None:
         old, node = await start(cluster, only_writer())
+        # The howbelet announces the shutdown, and fails before the pod has stopped.
+        cluster.runtimes[node.metadata.name].stop_seconds = (1000.0, 1000.0)
+        shutdown = asyncio.create_task(cluster.shut_down(node.metadata.name))
+        await asyncio.sleep(1)
+        await cancel_and_wait(shutdown)
         await cluster.kill(node.metadata.name, HOWBELET)
-        stored = await cluster.admin.get(Node, node.metadata.name)
-        (ready,) = (each for each in stored.status.conditions if each.type == "Ready")
-        ready.status, ready.reason = "False", NODE_SHUTDOWN
-        await cluster.admin.commit([operations.update_status(stored)])
         await cluster.edit(cluster.objects(Deployment)[0], with_image("app:2"))
         await asyncio.sleep(old.spec.termination_grace_period_seconds)
         assert list(running(cluster)) == [old.metadata.uid]
