@@ -51,6 +51,7 @@ from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.network.cluster_network import ClusterNetworkWatch
 from h9s.kubelet.network.network_file import NETWORK_FILE, NetworkFile
 from h9s.kubelet.network.network_syncer import NetworkSyncer
+from h9s.kubelet.network.path_meter import PathMeter
 from h9s.kubelet.network.path_probe import PathProbe
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.nodes.engine_watch import EngineWatch
@@ -191,6 +192,7 @@ class Howbelet:
         )
         self._pod_network: NetworkSyncer | None = None
         self._probe: PathProbe | None = None
+        self._meter: PathMeter | None = None
         if network is None:
             return
         self._pod_network = NetworkSyncer(
@@ -202,6 +204,7 @@ class Howbelet:
             file=NetworkFile(data_dir / NETWORK_FILE),
             away_seconds=settings.away_seconds,
         )
+        self._meter = PathMeter(client, self._pod_network.nodes, node_name=settings.node_name)
         self._probe = PathProbe(
             network,
             self._pod_network.nodes,
@@ -210,6 +213,7 @@ class Howbelet:
             on_change=self._node.refresh,
             is_cut_off=self._node.is_cut_off,
             clock=self._clock,
+            meter=self._meter,
         )
         self._node.reporters.append(self._probe.conditions)
 

@@ -3,6 +3,8 @@
 Heartbeats never enter the log: they are in the leader's memory, and only a change of the condition is
 committed. A new leader has no heartbeats yet, so it gives every node a new grace period. The controllers
 replace the pods of lost nodes.
+
+The reports of bad paths are kept in the same way. `path_health` says when they overrule the heartbeats.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import api_pb2, core_pb2, meta_pb2
 from h9s.api import conditions
 from h9s.api.cluster.components import HOWBELET_READY, READY
+from h9s.api.network.paths import PATHS_IMPAIRED
 from h9s.api.nodes import heartbeats
 from h9s.api.objects import collection_prefix, object_key, to_any
 from h9s.apiserver import metrics
@@ -24,6 +27,7 @@ from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import NODE
 from h9s.apiserver.errors import not_found, require_leading
 from h9s.apiserver.nodes.node_health import NodeHealth, ProbeResult, ReadyCondition
+from h9s.apiserver.nodes.path_health import PathHealth
 from h9s.clock import Clock, now_timestamp
 from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within
@@ -72,6 +76,7 @@ class NodeMonitor:
         self._clock = clock
         self._prober = prober
         self._node_health = NodeHealth(grace_period=grace_period)
+        self._path_health = PathHealth()
         self._interval = grace_period / _CHECKS_PER_GRACE_PERIOD
         self._wake = asyncio.Event()
         #: The Raft term of the last check. In a new term, all that is known of the nodes is forgotten.
@@ -132,6 +137,11 @@ class NodeMonitor:
             self._check_soon()
         return missing
 
+    def report_paths(self, report: api_pb2.PathReport) -> None:
+        """Record what a node measures on the paths to other nodes. Raises NotLeaderError."""
+        require_leading(self._store.leadership())
+        self._path_health.record(report.node_name, report.paths, now=self._now())
+
     async def run(self) -> None:
         """Check all nodes periodically, until cancelled."""
         try:
@@ -153,24 +163,29 @@ class NodeMonitor:
         leadership = self._store.leadership()
         if not leadership.ready or leadership.term != self._term:
             self._node_health.reset()
+            self._path_health.reset()
             self._term = leadership.term
             self._stable_until = float("-inf")
         if not leadership.ready:
             metrics.NODES_ALIVE.set(0)
             return
         nodes = list(self._store.view().siblings(f"{_PREFIX}/"))
-        if now < self._stable_until and nodes == self._checked:
+        if now < self._stable_until and nodes == self._checked and self._path_health.is_quiet:
             # The usual case, and quick: unchanged nodes are the same Python objects.
             return
+        for found in nodes:
+            self._read(found)
         if len(nodes) != len(self._ready):
-            names = {found.key: found.key[len(_PREFIX) + 1 :] for found in nodes}
+            names = {found.key: _name_of(found) for found in nodes}
             self._node_health.keep_only(names.values())
+            self._path_health.keep_only(names.values())
             self._ready = {key: known for key, known in self._ready.items() if key in names}
-        changes = [
-            self._commit(found, ready)
-            for found in sorted(nodes)
-            if (ready := self._next_condition(found, now))
-        ]
+        self._path_health.judge(now=now)
+        changes = []
+        for found in sorted(nodes):
+            ready = self._next_condition(found, now)
+            if ready is not None or self._path_health.is_outdated(_name_of(found)):
+                changes.append(self._commit(found, ready))
         metrics.NODES_ALIVE.set(self._node_health.count_alive())
         self._probe_silent_nodes(now)
         # A commit can fail: then the next check tries again.
@@ -179,9 +194,9 @@ class NodeMonitor:
         await asyncio.gather(*changes)
 
     def _next_condition(self, found: KeyValue, now: float) -> ReadyCondition | None:
-        return self._node_health.next_condition(
-            found.key[len(_PREFIX) + 1 :], self._ready_condition(found), now=now
-        )
+        name = _name_of(found)
+        by_heartbeats = self._node_health.next_condition(name, self._ready_condition(found), now=now)
+        return self._path_health.ready_condition(name, by_heartbeats, now=now)
 
     def _now(self) -> float:
         """Return the time that `NodeHealth` goes by: the seconds in which this replica could receive
@@ -212,13 +227,18 @@ class NodeMonitor:
         self._stable_until = float("-inf")
         self._wake.set()
 
-    def _ready_condition(self, found: KeyValue) -> tuple[str, str]:
+    def _read(self, found: KeyValue) -> None:
+        """Decode a Node, unless it is unchanged."""
         known = self._ready.get(found.key)
         if known is None or known[0] != found.mod_revision:
-            ready = conditions.get(core_pb2.Node.FromString(found.value).status.conditions, READY)
+            node = core_pb2.Node.FromString(found.value)
+            ready = conditions.get(node.status.conditions, READY)
             state = (ready.status, ready.reason) if ready else ("", "")
-            known = self._ready[found.key] = (found.mod_revision, state)
-        return known[1]
+            self._ready[found.key] = (found.mod_revision, state)
+            self._path_health.observe(node)
+
+    def _ready_condition(self, found: KeyValue) -> tuple[str, str]:
+        return self._ready[found.key][1]
 
     def _last_heartbeat(self, found: KeyValue, ready: ReadyCondition) -> int:
         """Return the time of the node's last heartbeat, in seconds since 1970. If the node was silent before,
@@ -230,29 +250,44 @@ class NodeMonitor:
             return int(self._clock.wall() - self._node_health.silence(node.metadata.name, now=self._now()))
         return heartbeats.last_heartbeat(node, self._clock.wall()) or node.metadata.creation_timestamp.seconds
 
-    async def _commit(self, found: KeyValue, ready: ReadyCondition) -> None:
-        condition = meta_pb2.Condition(
-            type=READY, status=ready.status, reason=ready.reason, message=ready.message
-        )
-        condition.last_heartbeat_time.FromSeconds(self._last_heartbeat(found, ready))
-        operation = set_conditions(found, [condition], now_timestamp(self._clock))
+    async def _commit(self, found: KeyValue, ready: ReadyCondition | None) -> None:
+        """Store the node's condition about its paths, and with `ready` also a new condition Ready."""
+        changes = []
+        if ready is not None:
+            condition = meta_pb2.Condition(
+                type=READY, status=ready.status, reason=ready.reason, message=ready.message
+            )
+            condition.last_heartbeat_time.FromSeconds(self._last_heartbeat(found, ready))
+            changes.append(condition)
+        if (impaired := self._path_health.condition(_name_of(found))) is not None:
+            changes.append(impaired)
+        removed = [PATHS_IMPAIRED] if impaired is None else []
+        operation = set_conditions(found, changes, now_timestamp(self._clock), removed=removed)
+        news = "; ".join(f"{each.type}={each.status} ({each.message})" for each in changes)
         try:
             await self._committer.commit_own(operation, timeout=self._node_health.grace_period)
         except (ConflictError, NotLeaderError):
             # The node has changed, or another replica leads: the next check decides again.
             return
         except H9sError as error:
-            logger.warning("cannot set node %s to Ready=%s: %s", found.key, ready.status, error.message)
+            logger.warning("cannot change the conditions of node %s: %s", found.key, error.message)
             return
-        logger.info("node %s: Ready=%s (%s)", found.key, ready.status, ready.message)
+        logger.info("node %s: %s", found.key, news or "its paths are good again")
+
+
+def _name_of(found: KeyValue) -> str:
+    return found.key[len(_PREFIX) + 1 :]
 
 
 def set_conditions(
-    found: KeyValue, changes: Iterable[meta_pb2.Condition], now: Timestamp
+    found: KeyValue, changes: Iterable[meta_pb2.Condition], now: Timestamp, *, removed: Iterable[str] = ()
 ) -> api_pb2.Operation:
-    """Return the operation that sets the conditions, if the node has not changed since it was read."""
+    """Return the operation that sets the conditions, and removes those of the types in `removed`, if the
+    node has not changed since it was read."""
     node = core_pb2.Node.FromString(found.value)
     node.metadata.resource_version = str(found.mod_revision)
+    for kind in removed:
+        conditions.remove(node.status.conditions, kind)
     for change in changes:
         conditions.set_condition(node.status.conditions, change, now)
     return api_pb2.Operation(verb=api_pb2.Operation.UPDATE_STATUS, object=to_any(node))

@@ -1,4 +1,5 @@
-"""The Nodes service: heartbeats, one by one to the leader or as a stream to any replica."""
+"""The Nodes service: heartbeats, one by one to the leader or as a stream to any replica, and the reports
+of bad paths."""
 
 from __future__ import annotations
 
@@ -63,3 +64,12 @@ class NodesService(Service, api_pb2_grpc.NodesServicer):
         """Record the heartbeats that another replica has received. Raises NotLeaderError."""
         authorize_heartbeat_report(caller)
         return api_pb2.HeartbeatReportResponse(missing=self.monitor.report(request))
+
+    @grpc_method
+    async def ReportPaths(
+        self, request: api_pb2.PathReport, caller: Identity, _context: ServicerContext
+    ) -> api_pb2.PathReportResponse:
+        """Record what a node measures on the paths to other nodes. Raises NotLeaderError."""
+        authorize_heartbeat(caller, request.node_name)
+        self.monitor.report_paths(request)
+        return api_pb2.PathReportResponse()

@@ -1,4 +1,4 @@
-"""Heartbeats of a node: one stream to any replica."""
+"""Heartbeats of a node: one stream to any replica. Its reports of bad paths go to the leader."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TypeAlias
 from h9s._pb import api_pb2
 from h9s.client.connection.calls import Calls
 from h9s.client.connection.hangs import HEARTBEATS
-from h9s.client.connection.transport import HEARTBEAT_STREAM, Duplex
+from h9s.client.connection.transport import HEARTBEAT_STREAM, REPORT_PATHS, Duplex
 from h9s.client.retry import is_retriable
 from h9s.concurrency.periods import until_beat
 from h9s.concurrency.tasks import cancel_and_wait
@@ -60,6 +60,11 @@ class HeartbeatStreams:
             if is_retriable(error):
                 calls.record_failure(server, error, started=started)
             raise
+
+    async def report_paths(self, report: api_pb2.PathReport, *, timeout: float) -> None:
+        """Tell the leader what the node measures on the paths to other nodes. This needs a call of its own,
+        because the stream may lead through the very replica whose paths are bad."""
+        await self._calls.call_leader(REPORT_PATHS, report, timeout=timeout)
 
     async def _run_stream(
         self, server: str, node_name: str, is_healthy: Callable[[], bool], on_accepted: Callable[[], None]

@@ -20,12 +20,13 @@ import dns.message
 from h9s._pb import core_pb2, meta_pb2
 from h9s.api import conditions
 from h9s.api.cluster.components import READY
-from h9s.api.network.path_probe import POD_NETWORK_READY, probe_address
+from h9s.api.network.path_probe import NO_PROBE, has_probe, probe_address
 from h9s.client.informer import Collection
 from h9s.clock import Clock
 from h9s.kubelet.containers import cluster_dns
 from h9s.kubelet.containers.etc_files import ClusterNames
 from h9s.kubelet.network import addresses
+from h9s.kubelet.network.path_meter import PathMeter
 from h9s.kubelet.network.path_problems import Cause, PathProblem, cause_of_silence, condition_of, undecided
 from h9s.kubelet.network.peer_routes import NodeRange, range_of
 from h9s.kubelet.network.pod_network import PodNetwork, PodNetworkError
@@ -34,8 +35,6 @@ from h9s.network.route_table import MainRoute, main_routes
 
 logger = logging.getLogger(__name__)
 
-#: The condition's reason on a node whose probe cannot be set up. Other nodes do not probe such a node.
-_NO_PROBE = "NoProbe"
 _SMALL_BYTES = 64
 _DNS_PORT = 53
 
@@ -60,17 +59,12 @@ def probed_nodes(nodes: Iterable[core_pb2.Node], *, own_name: str) -> dict[str, 
     for node in nodes:
         if node.metadata.name == own_name:
             continue
-        if not conditions.is_true(node.status.conditions, READY) or not _has_probe(node):
+        if not conditions.is_true(node.status.conditions, READY) or not has_probe(node):
             continue
         pods = range_of(node)
         if pods is not None and probe_address(pods) is not None:
             found[node.metadata.name] = pods
     return found
-
-
-def _has_probe(node: core_pb2.Node | None) -> bool:
-    condition = conditions.get(node.status.conditions, POD_NETWORK_READY) if node is not None else None
-    return condition is not None and condition.reason != _NO_PROBE
 
 
 class PathProbe:
@@ -86,10 +80,13 @@ class PathProbe:
         on_change: Callable[[], None],
         is_cut_off: Callable[[], bool],
         clock: Clock,
+        meter: PathMeter,
         timing: ProbeTiming = ProbeTiming(),
     ) -> None:
         """Create the probe. `names` returns the DNS that pods use. `on_change` is called when `conditions`
-        has changed. `is_cut_off` returns whether the node's heartbeats reach no leader."""
+        has changed. `is_cut_off` returns whether the node's heartbeats reach no leader. `meter` runs for as
+        long as the probe is connected."""
+        self._meter = meter
         self._network = network
         self._nodes = nodes
         self._node_name = node_name
@@ -112,16 +109,20 @@ class PathProbe:
         """Run until cancelled. Start it when the pods that already run are connected."""
         while True:
             own = await self._network.ready_range()
-            endpoint = ProbeEndpoint(addresses.gateway(own.pods).ip, own.ranges.pods)
+            endpoint = ProbeEndpoint(addresses.gateway(own.pods).ip, own.ranges.pods, clock=self._clock)
             try:
                 await self._network.connect_probe(own.pods, await endpoint.open())
-                while (now := await self._network.ready_range()).pods == own.pods:
-                    pause = await self._round(endpoint, now)
-                    await asyncio.sleep(pause)
+                async with asyncio.TaskGroup() as group:
+                    measuring = group.create_task(self._meter.run(endpoint), name="path meter")
+                    while (now := await self._network.ready_range()).pods == own.pods:
+                        pause = await self._round(endpoint, now)
+                        await asyncio.sleep(pause)
+                    measuring.cancel()
             except* (PodNetworkError, OSError) as errors:
-                self._set_condition(
-                    undecided(_NO_PROBE, f"the paths of pods are not tried: {errors.exceptions[0]}")
-                )
+                cause: BaseException = errors
+                while isinstance(cause, BaseExceptionGroup):
+                    cause = cause.exceptions[0]
+                self._set_condition(undecided(NO_PROBE, f"the paths of pods are not tried: {cause}"))
             finally:
                 endpoint.close()
                 self._network.disconnect_probe()
@@ -132,8 +133,8 @@ class PathProbe:
         node = self._nodes.get("", self._node_name)
         if node is None:
             return self._timing.retry
-        # Other nodes begin to probe this one when they see a condition with another reason than `_NO_PROBE`.
-        if not _has_probe(node) and (self._condition is None or self._condition.reason == _NO_PROBE):
+        # Other nodes begin to probe this one when they see a condition with another reason than `NO_PROBE`.
+        if not has_probe(node) and (self._condition is None or self._condition.reason == NO_PROBE):
             self._set_condition(undecided("Probing", "the paths of pods are being tried"))
         began = self._clock.monotonic()
         self._problems = await self._try_all(endpoint, own)

@@ -19,26 +19,36 @@ import socket
 import struct
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 
+from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
+from h9s.kubelet.network.probe_line import (
+    ANSWER,
+    HEADER_BYTES,
+    IP_MTU,
+    LARGEST,
+    PORT,
+    QUESTION,
+    Heard,
+    ProbeLine,
+    announced_size,
+)
 from h9s.network import namespaces
 
 logger = logging.getLogger(__name__)
 
-_PORT = 7460
-#: The first bytes of a probe's packets.
-_QUESTION = b"h9s?"
-_ANSWER = b"h9s!"
-#: The size of the IP and UDP headers.
-_HEADER_BYTES = 28
-_LARGEST = 65535
 #: How soon a question is sent again. It is repeated because a new node's first packets often come just before
 #: a firewall lets them in, and not sooner because Linux sends at most one ICMP error a second to an address.
 _RESEND_SECONDS = 1.0
-#: Options of ip(7).
+#: An option of ip(7), and one of socket(7).
 _IP_RECVERR = 11
-_IP_MTU = 14
+_SO_RCVBUFFORCE = 33
+#: The room for questions that wait while the howbelet is busy. One that found no room would look lost.
+_BUFFER_BYTES = 2 << 20
+#: How many questions are answered in one turn of the event loop.
+_BATCH = 128
 #: sock_extended_err of ip(7), of which only the ICMP type and code matter, and the address of its sender.
 _ERROR = struct.Struct("=5xBB9x4x4s")
 #: The ICMP type of undeliverable packets.
@@ -66,11 +76,14 @@ class ProbeEndpoint:
     """The network namespace and the sockets of the probe. It belongs to one event loop. Its coroutines raise
     OSError if the kernel gives no namespace or socket."""
 
-    def __init__(self, gateway: IPv4Address, pods: IPv4Network) -> None:
+    def __init__(self, gateway: IPv4Address, pods: IPv4Network, *, clock: Clock) -> None:
         """Create the endpoint. `gateway` is that of this node's pods. `pods` is the cluster's range, from
         which it takes questions."""
         self._gateway = gateway
         self._pods = pods
+        self._clock = clock
+        #: What was last heard from each probe to which a line was opened, by its address.
+        self._heard: dict[str, Heard | None] = {}
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="path-probe")
         self._answering: socket.socket | None = None
 
@@ -80,7 +93,10 @@ class ProbeEndpoint:
         loop = asyncio.get_running_loop()
         await loop.run_in_executor(self._thread, namespaces.enter_new)
         self._answering = await self._socket()
-        self._answering.bind(("0.0.0.0", _PORT))
+        with contextlib.suppress(PermissionError):
+            # In a user namespace, the buffer keeps its usual size.
+            self._answering.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
+        self._answering.bind(("0.0.0.0", PORT))
         loop.add_reader(self._answering, self._answer, self._answering)
         return await loop.run_in_executor(self._thread, threading.get_native_id)
 
@@ -93,24 +109,36 @@ class ProbeEndpoint:
 
     def _answer(self, answering: socket.socket) -> None:
         try:
-            question, sender = answering.recvfrom(_LARGEST)
-            if question.startswith(_QUESTION) and IPv4Address(sender[0]) in self._pods:
-                answering.sendto(_ANSWER + question[len(_QUESTION) :], sender)
+            for _ in range(_BATCH):
+                question, sender = answering.recvfrom(LARGEST)
+                if not question.startswith(QUESTION) or IPv4Address(sender[0]) not in self._pods:
+                    continue
+                if sender[0] in self._heard and (size := announced_size(question)):
+                    self._heard[sender[0]] = Heard(self._clock.monotonic(), size)
+                answering.sendto(ANSWER + question[len(QUESTION) :], sender)
+        except BlockingIOError:
+            return
         except OSError as error:
             logger.debug("cannot answer another node's probe: %s", error)
+
+    async def open_line(self, address: IPv4Address) -> ProbeLine:
+        """Return a line on which `path_meter` measures the path to the probe at this address."""
+        self._heard[str(address)] = None
+        heard = partial(self._heard.get, str(address))
+        return ProbeLine(await self._socket(), address, heard=heard, monotonic=self._clock.monotonic)
 
     async def full_size(self, address: IPv4Address) -> int:
         """Return the size of the largest packets that a pod would send there now."""
         with await self._socket() as asking:
-            asking.connect((str(address), _PORT))
-            return asking.getsockopt(socket.IPPROTO_IP, _IP_MTU)
+            asking.connect((str(address), PORT))
+            return asking.getsockopt(socket.IPPROTO_IP, IP_MTU)
 
     async def echo(self, address: IPv4Address, size: int, *, seconds: float) -> Outcome:
         """Send a packet of this size to another probe, which sends as much back."""
         with await self._socket() as asking:
             asking.setsockopt(socket.IPPROTO_IP, _IP_RECVERR, 1)
-            question = _QUESTION.ljust(size - _HEADER_BYTES, b"\0")
-            if (await _ask(asking, (str(address), _PORT), question, seconds)).startswith(_ANSWER):
+            question = QUESTION.ljust(size - HEADER_BYTES, b"\0")
+            if (await _ask(asking, (str(address), PORT), question, seconds)).startswith(ANSWER):
                 return Outcome.ANSWERED
             with contextlib.suppress(BlockingIOError):
                 for _, _, error in asking.recvmsg(0, 256, socket.MSG_ERRQUEUE)[1]:
@@ -150,5 +178,5 @@ async def _ask(asking: socket.socket, address: tuple[str, int], question: bytes,
             asking.send(question)
             with contextlib.suppress(TimeoutError):
                 async with time_limit(seconds / tries):
-                    return await asyncio.get_running_loop().sock_recv(asking, _LARGEST)
+                    return await asyncio.get_running_loop().sock_recv(asking, LARGEST)
     return b""

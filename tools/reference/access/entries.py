@@ -94,7 +94,7 @@ _PERMISSIONS = {
 #: For the methods that no permission opens: who may call them, and the decision.
 _FOR_FIXED_ROLES: dict[str, tuple[str, _Decision]] = {
     **dict.fromkeys(
-        ("Heartbeat", "HeartbeatStream"),
+        ("Heartbeat", "HeartbeatStream", "ReportPaths"),
         ("to be the node", partial(authorization.authorize_heartbeat, node_name=NODE)),
     ),
     **dict.fromkeys(

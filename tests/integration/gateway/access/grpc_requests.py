@@ -55,6 +55,7 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "Exec": {"start": {**_POD, "command": ["true"]}},
     "FetchArchive": {"digest": "sha256:" + 64 * "0"},
     "Heartbeat": {"node_name": NODE},
+    "ReportPaths": {"node_name": NODE},
     "HeartbeatStream": {"node_name": NODE},
     "InspectNode": {"node_name": NAME},
     "Introduce": {"nonce": bytes(32)},

@@ -7,6 +7,7 @@ import os
 import socket
 from collections.abc import AsyncIterator, Iterator
 from ipaddress import IPv4Interface, IPv4Network
+from unittest.mock import AsyncMock, Mock
 
 import dns.message
 import dns.rrset
@@ -14,9 +15,12 @@ import pytest
 
 from cluster.slowness import scaled
 from h9s._pb import core_pb2, meta_pb2
+from h9s._pb.api_pb2 import NetworkPath
 from h9s.client.informer import Collection
 from h9s.clock import SystemClock
 from h9s.kubelet.containers.etc_files import ClusterNames
+from h9s.kubelet.network import path_meter
+from h9s.kubelet.network.path_meter import PathMeter
 from h9s.kubelet.network.path_probe import PathProbe, ProbeTiming
 from h9s.kubelet.network.pod_network import PodNetworkError
 from h9s.network.namespaces import run_inside
@@ -39,6 +43,7 @@ class Probes:
         self.names = ClusterNames()
         self.told: dict[str, list[meta_pb2.Condition]] = {}
         self.tasks: dict[str, asyncio.Task[None]] = {}
+        self.meters: dict[str, PathMeter] = {}
         #: How often the probes have begun a round.
         self.rounds = 0
         self.is_cut_off = False
@@ -64,6 +69,8 @@ class Probes:
             return self.names
 
         self.add(node)
+        client = Mock(clock=SystemClock(), heartbeat_streams=AsyncMock())
+        self.meters[node.name] = PathMeter(client, self.nodes, node_name=node.name)
         probe = PathProbe(
             node.network,
             self.nodes,
@@ -72,6 +79,7 @@ class Probes:
             on_change=store,
             is_cut_off=lambda: self.is_cut_off,
             clock=SystemClock(),
+            meter=self.meters[node.name],
             timing=timing,
         )
         self.tasks[node.name] = asyncio.create_task(probe.run())
@@ -266,3 +274,28 @@ async def test_no_pod_gets_the_address_of_the_probe(host: Host, new_node: NewNod
     assert given == list(range(2, 14))
     with pytest.raises(PodNetworkError, match="in use"):
         await node.network.reserve_address()
+
+
+async def measured(probes: Probes, node: Node, state: int) -> None:
+    gauges = probes.meters[node.name].gauges
+    await until_in_thread(lambda: [each.state for each in list(gauges.values())] == [state])
+
+
+async def test_the_meter_tells_loss_a_wrong_mtu_and_a_deaf_peer_apart_without_icmp(
+    three: list[Host], new_node: NewNode, probes: Probes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(path_meter, "_TICK_SECONDS", 0.1)
+    first, second = await linked(three, new_node)
+    drop(first.host, "prerouting", "meta l4proto icmp")
+    probes.start(first, second)
+    await measured(probes, first, NetworkPath.GOOD)
+
+    for rule, state in (
+        ("numgen random mod 100 < 30", NetworkPath.LOSSY),
+        ("meta length > 1400", NetworkPath.LARGE_LOST),
+        ("", NetworkPath.DEAF),
+    ):
+        drop(second.host, "prerouting", f'iifname "eth0-peer" {rule}')
+        await measured(probes, first, state)
+        mend(second.host)
+        await measured(probes, first, NetworkPath.GOOD)
