@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from h9s._pb.batch_pb2 import Job
-from h9s._pb.core_pb2 import Pod
+from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api.custom_resources.custom_kinds import content_of
 from h9s.api.kinds import ApiObject, find_kind
@@ -23,6 +23,7 @@ from h9s.diagnosis.pods import of_pod
 from h9s.diagnosis.refused_updates import of_update
 from h9s.diagnosis.snapshot import Query, Snapshot, UnreadError, identity_of
 from h9s.diagnosis.syncs import of_sync, with_origin
+from h9s.diagnosis.upgrades import older_than_others, upgrades
 from h9s.diagnosis.verdict import STATELESS, Verdict, is_deleted, look_closer, quoted
 
 #: The rules, by the name of the object's Python class. All custom kinds have the class CustomObject, so one
@@ -112,7 +113,8 @@ def top_level(objects: Sequence[ApiObject]) -> list[ApiObject]:
 
 def surveyed(namespace: str, snapshot: Snapshot) -> list[ApiObject]:
     """Return what is judged when nothing is named."""
-    return top_level(listed_objects(namespace, snapshot, _SURVEYED))
+    objects = top_level(listed_objects(namespace, snapshot, _SURVEYED))
+    return objects if namespace else [*objects, *upgrades(snapshot)]
 
 
 def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict:
@@ -121,6 +123,9 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     verdict = rule(obj, snapshot)
     if verdict.level == "ok":
         verdict = folder_problem(obj, snapshot) or partial_push(obj) or verdict
+    # This is not part of `of_node`, which the rules for pods use, because it explains no problem of a pod.
+    if isinstance(obj, Node) and not verdict.is_unwell:
+        verdict = older_than_others(obj, snapshot) or verdict
     # Only events report a port that a machine keeps for itself, or a failed order of a certificate. They do
     # not say whether that is over, so they are only evidence.
     if kind in ("Service", "Ingress"):

@@ -26,6 +26,7 @@ PREVIOUS_LEVEL = 15
 HOW_TO_GO_ON = f"First upgrade every machine to h9s {PREVIOUS_VERSION}, and then to this version"
 
 _MAJOR_AND_MINOR = re.compile(r"v?(\d{1,9})\.(\d{1,9})")
+_VERSION = re.compile(r"v?(?P<numbers>\d{1,9}(?:\.\d{1,9})+)(?P<early>a|b|rc|\.dev)?")
 
 
 def is_too_old(version: str) -> bool:
@@ -37,6 +38,15 @@ def is_too_old(version: str) -> bool:
     given = _numbers(version)
     previous = _numbers(PREVIOUS_VERSION)
     return bool(given) and given < previous
+
+
+def version_order(version: str) -> tuple[tuple[int, ...], bool] | tuple[()]:
+    """Return a key that sorts later versions last, and `0.5.0rc1` before `0.5.0`. It is empty for a text
+    without a version number."""
+    match = _VERSION.match(version)
+    if match is None:
+        return ()
+    return tuple(map(int, match["numbers"].split("."))), match["early"] is None
 
 
 def node_problem(node: Node) -> str:

@@ -1,4 +1,4 @@
-"""The actions, phases and steps of a Maintenance, which asks for a round of reboots or a drill. Pure."""
+"""The actions, phases and steps of a Maintenance, which asks for reboots, a drill or an upgrade. Pure."""
 
 from __future__ import annotations
 
@@ -6,13 +6,16 @@ from collections.abc import Iterable
 
 from h9s._pb.maintenance_pb2 import Maintenance
 
-REBOOT, DRILL = "Reboot", "Drill"
+REBOOT, DRILL, UPGRADE = "Reboot", "Drill", "Upgrade"
+#: The feature level that brought the action Upgrade.
+UPGRADE_LEVEL = 16
 #: The phases. A new Maintenance has none.
 RUNNING, SUCCEEDED, CANCELLED, REFUSED, FAILED = "Running", "Succeeded", "Cancelled", "Refused", "Failed"
-#: The steps of both actions, those of a reboot, and those of a drill.
+#: The steps that reboots and drills share, those of a reboot, those of a drill, and those of an upgrade.
 CHECKING, PLANNING, RECOVERING = "Checking", "Planning", "Recovering"
 DRAINING, REBOOTING = "Draining", "Rebooting"
 PROBING, CUTTING, REPORTING = "Probing", "Cutting", "Reporting"
+INSTALLING, RESTARTING = UPGRADE_STEPS = ("Installing", "Restarting")
 #: A Maintenance that no server has accepted after this time is void, and so is a step that has no answer.
 ANSWER_SECONDS = 60
 #: How long a step may take by default.

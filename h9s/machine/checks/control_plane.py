@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
+from h9s.api.cluster.releases import version_order
 from h9s.client.cluster.cluster_view import ClusterView
 from h9s.diagnosis.servers import LOST_FOR_GOOD, of_servers
+from h9s.diagnosis.upgrades import how_to_catch_up
 from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.machine.checks.clocks import clock_findings
 from h9s.machine.checks.connections import REFUSED, SILENT
@@ -100,16 +102,23 @@ def version_findings(*, installed: str, running: str, answers: Sequence[ServerAn
         yield warning(
             f"h9s {installed} is installed, but {running} is running", "run `systemctl restart h9s`"
         )
+    own = running or installed
+    servers = [answer.status for answer in answers if answer.status is not None and answer.status.version]
     others = {
         answer.status.version: answer.address
         for answer in answers
-        if answer.status is not None and answer.status.version not in ("", running or installed)
+        if answer.status is not None and answer.status.version not in ("", own)
     }
+    if not others:
+        return
+    # Only a machine that has the later version can give it to the others.
+    newest = max(servers, key=lambda each: version_order(each.version))
+    if version_order(own) > version_order(newest.version):
+        step = how_to_catch_up(own, "this machine", is_server=False)
+    else:
+        step = how_to_catch_up(newest.version, newest.replica_id, is_server=True)
     for version, address in others.items():
-        yield warning(
-            f"the server at {address} runs h9s {version}, but this machine runs {running or installed}",
-            "finish the upgrade: run `h9s upgrade` on the machines with the older version",
-        )
+        yield warning(f"the server at {address} runs h9s {version}, but this machine runs {own}", step)
 
 
 def all_clock_findings(answers: Sequence[ServerAnswer], *, is_synchronized: bool) -> Iterator[Verdict]:

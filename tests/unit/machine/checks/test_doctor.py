@@ -120,6 +120,24 @@ def test_versions_are_compared():
     assert old.next_step == "run `systemctl restart h9s`"
 
 
+@pytest.mark.parametrize(
+    ("own", "other", "advice"),
+    [
+        ("0.9.0", "0.10.0", "run `h9s upgrade --all 0.10.0` on m2"),
+        ("0.5.0", "0.5.0rc1", "run `h9s upgrade --all 0.5.0` on m1"),
+    ],
+)
+def test_an_upgrade_is_finished_on_a_server_that_has_the_later_version(own, other, advice):
+    answers = [answer("m1", version=own), answer("m2", version=other)]
+    (found,) = control_plane.version_findings(installed=own, running=own, answers=answers)
+    assert found.next_step.endswith(advice)
+
+
+def test_a_worker_with_the_latest_version_has_to_hand_its_wheel_to_a_server():
+    (found,) = control_plane.version_findings(installed="0.3.0", running="0.3.0", answers=[answer("m1")])
+    assert "copy the wheel in /opt/h9s/current from this machine to a server" in found.next_step
+
+
 def test_clocks_are_compared_with_each_server():
     answers = [answer("m2", ahead=0.1), answer("m3", ahead=-400.0)]
     (apart,) = control_plane.all_clock_findings(answers, is_synchronized=True)
