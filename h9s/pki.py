@@ -49,6 +49,9 @@ _GATEWAY_HOSTS = (
 
 #: The validity of a certificate begins this long before it is created, because clocks differ.
 BACKDATE_SECONDS = 600.0
+#: If each clock differs from one server's by at most this many seconds, any two machines accept each other's
+#: new certificates at once. A larger difference is a fault.
+MAX_CLOCK_DIFFERENCE = BACKDATE_SECONDS / 2
 DAY_SECONDS = 86_400
 _SYSTEM_CLOCK = SystemClock()
 #: Marks the certificates that answer CertificateSigningRequests.

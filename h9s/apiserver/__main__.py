@@ -21,6 +21,7 @@ from h9s.apiserver.commands.restore import restore
 from h9s.apiserver.commands.verify import verify
 from h9s.apiserver.data import data_dir
 from h9s.apiserver.data.replica_repair import discard_data, explain_damage, open_journal, open_snapshots
+from h9s.apiserver.fitness import Fitness
 from h9s.apiserver.health import Health
 from h9s.apiserver.secret_encryption import SecretKey, load_keys
 from h9s.apiserver.server import SERVICES, ApiServer
@@ -28,6 +29,7 @@ from h9s.apiserver.settings import Settings
 from h9s.clock import SystemClock, system_random
 from h9s.monitoring.metrics import measure_turns, serve_metrics
 from h9s.programs.daemon import run_daemon
+from h9s.programs.shutdown_notice import until_machine_shuts_down
 from h9s.raft.environment import Environment, ReplicaIdentity, ReplicaStorage
 from h9s.raft.errors import RolledBackError
 from h9s.raft.history.archive import SqliteArchive
@@ -150,11 +152,13 @@ async def _serve(settings: Settings, pki: Pki, secret_keys: Sequence[SecretKey],
         secret_keys=secret_keys,
         administration=store.administration,
     )
+    fitness = Fitness(store, identity, clock=clock, shutdown=until_machine_shuts_down)
     try:
         await store.start()
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(measure_turns(clock), name="event-loop")
             tasks.create_task(server.succession.run(), name="succession")
+            tasks.create_task(fitness.run(), name="fitness")
             tasks.create_task(server.run(), name="server")
             tasks.create_task(_until_failed(failed), name="store")
     finally:

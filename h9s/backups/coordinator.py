@@ -27,7 +27,8 @@ from h9s.api.workloads import pods
 from h9s.backups import records
 from h9s.client import operations
 from h9s.client.client import Client
-from h9s.client.election import LeaderElection, LeaseTimings
+from h9s.client.daemons.server_election import lead_among_servers
+from h9s.client.election import LeaseTimings
 from h9s.client.events import EventRecorder
 from h9s.client.informer import Informer
 from h9s.concurrency.imports import load_modules
@@ -69,7 +70,9 @@ class Coordinator:
 
     async def run(self) -> None:
         """Run until cancelled."""
-        election = LeaderElection(self._client, LEASE, self._server, timings=TIMINGS)
+        election = partial(
+            lead_among_servers, self._client, self._lead, lease=LEASE, server=self._server, timings=TIMINGS
+        )
         for informer in self._informers:
             informer.add_handler(self._wake)
         async with Tasks(self._changed) as tasks:
@@ -78,7 +81,7 @@ class Coordinator:
                 for informer in self._informers:
                     tasks.start(informer.cls.__name__, informer.run)
                 if any(informer.items() for informer in self._informers):
-                    tasks.start(LEASE, partial(election.run, self._lead))
+                    tasks.start(LEASE, election)
                 else:
                     await tasks.stop(LEASE)
                 await self._changed.wait()

@@ -111,6 +111,11 @@ class BatchingClient(Client):
             raise UnavailableError("this client is not running; use it as `async with`")
         return self._commits.submit(operations, dry_run=dry_run, strict=strict, timeout=timeout)
 
+    def unheard_seconds(self) -> float:
+        """Return for how long a commit has waited without any sign that a leader has got it; 0 if none
+        waits. A leader gives such signs also while it is overloaded or waits for a webhook."""
+        return self._commits.unheard_seconds()
+
 
 def _report_crash(task: asyncio.Task[NoReturn]) -> None:
     """Pass an error of the stream's task to the loop's exception handler.
@@ -179,6 +184,8 @@ class CommitStream:
         self._has_pending = asyncio.Event()
         self._stream: _Stream | None = None
         self._last_received = 0.0
+        #: When a message last came from a server that leads.
+        self._leader_heard_at = 0.0
         #: How many streams in a row were closed because the server was silent.
         self._silent_streams = 0
         self._observe_ok = metrics.REQUEST_SECONDS.labels(calls.name, COMMIT_STREAM.name, "OK").observe
@@ -217,6 +224,11 @@ class CommitStream:
         self._wakeup.set()
         self._has_pending.set()
         return future
+
+    def unheard_seconds(self) -> float:
+        """See `BatchingClient.unheard_seconds`."""
+        oldest = next((each for each in self._pending.values() if not each.future.done()), None)
+        return 0.0 if oldest is None else self._clock.monotonic() - max(oldest.started, self._leader_heard_at)
 
     async def run(self) -> NoReturn:
         """Run until cancelled; commits that are unanswered then fail with UnavailableError."""
@@ -331,6 +343,7 @@ class CommitStream:
                     self._observe_ok(now - pending.started)
             if not_leader is not None:
                 raise not_leader
+            self._leader_heard_at = now
             self._calls.servers.record_leader(server)
         raise UnavailableError(f"{server} ended the stream")
 

@@ -21,6 +21,7 @@ from h9s._pb import (
     plans_pb2,
     saved_logs_pb2,
 )
+from h9s.api.cluster.full_size import PADDING
 from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, ClassOrKind, M, class_of, kind_of
 from h9s.client import operations as ops
 from h9s.client.access.access_calls import Access
@@ -313,9 +314,16 @@ class Client:
 
     async def renew(self, lease: M, *, timeout: float | None = None) -> M:
         """Update a Lease, as `update` does. The call may wait a moment, to share its revision with other
-        renewals."""
+        renewals. It is padded, so it succeeds only if large packets arrive."""
         operation = ops.update(lease)
-        operation.renewal = True
+        operation.renewal, operation.padding = True, PADDING
+        return await self._write(lease, operation, timeout)
+
+    async def acquire(self, lease: M, *, timeout: float | None = None) -> M:
+        """Update a Lease, or create it if it has no resourceVersion. The call is padded like `renew`, but it
+        does not wait."""
+        operation = ops.update(lease) if lease.metadata.resource_version else ops.create(lease)
+        operation.padding = PADDING
         return await self._write(lease, operation, timeout)
 
     async def update_status(self, obj: M, *, timeout: float | None = None) -> M:

@@ -10,7 +10,7 @@ from h9s.concurrency.periods import until_next
 from h9s.raft.environment import ReplicaStorage
 from h9s.raft.group_commit import GroupCommit
 from h9s.raft.history.archiver import HistoryArchiver
-from h9s.raft.leadership.disk_health import FullDiskLeadershipTransfer
+from h9s.raft.leadership.eligibility import IneligibleLeaderTransfer
 from h9s.raft.metrics import show_usage
 from h9s.raft.node import RaftNode
 from h9s.raft.settings import StoreSettings
@@ -47,7 +47,7 @@ class Housekeeping:
         self._log_compaction = LogCompaction(
             node.core, storage.snapshots, machine.capture, off_loop, settings
         )
-        self._full_disk_transfer = FullDiskLeadershipTransfer(
+        self._transfer = IneligibleLeaderTransfer(
             node.eligibility, node.host.begin_transfer, node.core.monotonic
         )
         self._compaction: asyncio.TimerHandle | None = None
@@ -68,11 +68,13 @@ class Housekeeping:
         """Tell the other replicas if this disk is nearly full, and transfer the leadership then."""
         if self.disk is not None:
             self.disk.look()
-            self._node.eligibility.own_reason_against = (
-                "its disk is nearly full" if self.disk.is_short else ""
-            )
-            if self._node.role.ready:
-                self._full_disk_transfer.consider()
+            self._node.eligibility.disk_trouble = "its disk is nearly full" if self.disk.is_short else ""
+            self.make_way()
+
+    def make_way(self) -> None:
+        """Begin to transfer the leadership, if this replica leads and another one is fitter for that."""
+        if self._node.role.ready:
+            self._transfer.consider()
 
     def usage(self) -> cluster_pb2.Usage:
         """Return how much is used of everything that is limited. This costs a few system calls."""

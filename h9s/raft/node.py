@@ -19,6 +19,7 @@ from collections.abc import Collection, Mapping
 from typing import NamedTuple, Protocol
 
 from h9s._pb import log_pb2
+from h9s.clock import wall_ms
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import NotLeaderError, TimeoutExpiredError, UnavailableError
 from h9s.raft.background import BackgroundTasks
@@ -27,8 +28,10 @@ from h9s.raft.environment import Environment, ReplicaStorage
 from h9s.raft.latency import RecentLatency
 from h9s.raft.leader_fsync import LeaderFsync
 from h9s.raft.leadership.commit_announcement import CommitAnnouncement
-from h9s.raft.leadership.disk_health import LeaderEligibility, SlowDiskLeadershipTransfer
+from h9s.raft.leadership.disk_health import SlowDiskLeadershipTransfer
+from h9s.raft.leadership.eligibility import LeaderEligibility
 from h9s.raft.leadership.failovers import FailoverLog
+from h9s.raft.leadership.padding import Padding
 from h9s.raft.leadership.pre_vote import PreVote
 from h9s.raft.leadership.read_index import AppliedIndexWaiters, ReadIndex
 from h9s.raft.leadership.transfer import LeadershipTransfer
@@ -36,6 +39,7 @@ from h9s.raft.log.disk_worker import DiskWorker
 from h9s.raft.members.configuration import ReplicaAddress
 from h9s.raft.members.feature_levels import FEATURE_LEVEL, FeatureLevels, PeerHello
 from h9s.raft.members.membership import Membership
+from h9s.raft.members.peer_clocks import PeerClocks
 from h9s.raft.members.reconfiguration import Reconfiguration
 from h9s.raft.members.rollbacks import Rollbacks
 from h9s.raft.settings import RaftSettings
@@ -118,6 +122,7 @@ class RaftNode:
         self.feature_levels = FeatureLevels(replica_id=self.replica_id, agreed=host.agreed_level)
         seeds = {name: address.peer for name, address in addresses.items()}
         self.peers = Peers(membership=membership, connections=environment.connections, seeds=seeds)
+        self.peer_clocks = PeerClocks(environment.clock)
         self._build_core(settings, applied_index)
         self._build_leadership(storage.worker)
         self._build_snapshot_installer(storage.snapshots)
@@ -160,13 +165,14 @@ class RaftNode:
     def _build_leadership(self, worker: DiskWorker | None) -> None:
         """Build the parts that win the leadership, do a leader's work, and make way for another leader."""
         core, loop = self.core, self.environment.loop
-        self._pre_vote = PreVote(core, self.send, self.is_connected)
         self._leader_sync = LeaderFsync(core, worker, loop, self.ticker.run_then_tick_if_needed)
         self._read_index = ReadIndex(core, self._transport, self.send, loop)
         self._applied = AppliedIndexWaiters(core)
         self.eligibility = LeaderEligibility(
             core=core, is_connected=self.is_connected, level_of=self.feature_levels.of
         )
+        self._pre_vote = PreVote(core, self.send, self.is_connected, self.eligibility)
+        self._padding = Padding(core.monotonic)
         self.leadership_transfer = LeadershipTransfer(
             core, self.send, self.eligibility.successors, self.ticker.tick_soon
         )
@@ -285,6 +291,7 @@ class RaftNode:
         self.feature_levels.update(replica_id, hello.feature_level)
         self.peers.connected(replica_id, hello)
         self.failovers.connected(replica_id)
+        self._padding.connected(replica_id)
         if self.ticker.run_or_stop(lambda: self._connected(replica_id)):
             self.ticker.tick_soon()
 
@@ -295,6 +302,7 @@ class RaftNode:
     def peer_disconnected(self, replica_id: str) -> None:
         """Tell the parts that the replica cannot be reached. If it was the leader, a pre-vote follows."""
         self.peers.disconnected(replica_id)
+        self.peer_clocks.disconnected(replica_id)
         self.failovers.disconnected(replica_id, last_heard=self._pre_vote.last_heard)
         if self.ticker.run_or_stop(lambda: self._disconnected(replica_id)):
             self.ticker.tick_soon()
@@ -328,6 +336,7 @@ class RaftNode:
             return
         # Every message says why its sender should not lead, or has "" there.
         self.eligibility.update(replica_id, message.sender_unfit)
+        self.peer_clocks.heard(replica_id, message.sender_time_ms)
         kind = message.WhichOneof("body")
 
         # Three kinds bypass the transport, because it drops messages of an older term. The two of ReadIndex
@@ -395,6 +404,8 @@ class RaftNode:
         # Why this replica should not lead, such as a full disk; "" if it may.
         message.sender_unfit = self.eligibility.own_reason_against
         message.recipient_incarnation = self.membership.incarnation_of(replica_id)
+        message.sender_time_ms = wall_ms(self.environment.clock)
+        self._padding.add_to(message, recipient=replica_id)
         return self.environment.connections.send(replica_id, message.SerializeToString())
 
     # --- ticking -----------------------------------------------------------------------------

@@ -33,7 +33,7 @@ from h9s.raft.metrics import APPLIED_ENTRIES, LEADER_CHANGES
 from h9s.raft.node import RaftNode, Role
 from h9s.raft.settings import RaftSettings, StoreSettings
 from h9s.raft.snapshots.loading import load_state
-from h9s.raft.status import status_of
+from h9s.raft.status import members_of, status_of
 from h9s.store.history_view import HistoryView
 from h9s.store.model import Change, Outcome
 from h9s.store.protocol import Leadership, View
@@ -151,6 +151,12 @@ class ReplicatedStore:
             # From now on writers are told to ask again.
             self._is_transferring = True
             self.node.background.spawn(self._transfer_leadership(""))
+
+    def stand_aside(self, reason: str) -> None:
+        """Leave the leadership to an eligible replica, if there is one, because of this trouble of the
+        machine. "" says that the trouble is over. Call this regularly: a transfer may have to be repeated."""
+        self.node.eligibility.machine_trouble = reason
+        self._housekeeping.make_way()
 
     def removed(self, reason: str) -> None:
         """Stop this replica with a RemovedError, because it was removed from the cluster."""
@@ -324,6 +330,10 @@ class ReplicatedStore:
 
     def status(self) -> cluster_pb2.ClusterStatusResponse:
         return status_of(self._identity, self.node, self.machine, self.usage())
+
+    def members(self) -> list[cluster_pb2.Replica]:
+        """Return the `replicas` of `status`, without the system calls that the rest costs."""
+        return members_of(self.node)
 
     def recent_activity(self, seconds: int) -> cluster_pb2.RecentActivity:
         return cluster_pb2.RecentActivity(

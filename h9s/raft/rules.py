@@ -6,6 +6,7 @@ as h9s lets it. h9s replicates, and does all the rest. A name with a leading und
 
 Elections (5.1, 5.2, 5.4.1)
   h9s      An election begins only on a voter, after a pre-vote or at the leader's request: `PreVote`.
+  h9s      A replica leads only while its large packets arrive: `Padding`.
   library  A candidate raises its term, votes for itself, and asks the voters: `_onTick`.
   library  One vote a term, and only for a log that is at least as up to date: `__onMessageReceived`.
   library  A majority of votes elects: `__onMessageReceived`.

@@ -13,7 +13,7 @@ def status_of(
 ) -> cluster_pb2.ClusterStatusResponse:
     """Return what this replica knows now. It asks no other replica."""
     core, role = node.core, node.role
-    response = cluster_pb2.ClusterStatusResponse(
+    return cluster_pb2.ClusterStatusResponse(
         cluster_id=identity.cluster_id,
         replica_id=node.replica_id,
         role=role.role,
@@ -30,10 +30,16 @@ def status_of(
         state_hash=machine.history_hash,
         usage=usage,
         feature_level=machine.feature_level,
+        replicas=members_of(node),
     )
+
+
+def members_of(node: RaftNode) -> list[cluster_pb2.Replica]:
+    """Return what this replica knows of each member, itself included."""
+    core, replicas = node.core, []
     for member in node.membership.effective.members:
         own = member.id == node.replica_id
-        replica = response.replicas.add(
+        replica = cluster_pb2.Replica(
             id=member.id,
             api_address=member.api_address,
             peer_address=member.peer_address,
@@ -41,8 +47,10 @@ def status_of(
             connected=own or member.id in node.connected,
             voter=member.voter,
             incarnation=member.incarnation,
+            clock_ahead_ms=0 if own else node.peer_clocks.ahead_ms(member.id),
         )
         if core.is_leader:
             replica.lag_entries = 0 if own else core.last_index - core.match_index(member.id)
             replica.caught_up = own or node.reconfiguration.has_caught_up(member.id)
-    return response
+        replicas.append(replica)
+    return replicas

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterable
 
 from h9s._pb.core_pb2 import Node
 from h9s.api import conditions
-from h9s.api.cluster.components import INGRESS_CONTROLLER_READY, READY, SERVICE_PROXY_READY
+from h9s.api.cluster.components import INGRESS_CONTROLLER_READY, READY, SERVICE_PROXY_READY, is_lost
 
 
 def why_others_serve_better(
@@ -33,7 +33,9 @@ def why_others_serve_better(
     # A condition is missing until its component has reported for the first time, which is no fault.
     statuses = {condition.type: condition.status for condition in own.status.conditions}
     ingress = statuses.get(INGRESS_CONTROLLER_READY) if has_ingress else None
-    if statuses.get(SERVICE_PROXY_READY) in ("False", "Unknown"):
+    if is_lost(own):
+        failing = "node"
+    elif statuses.get(SERVICE_PROXY_READY) in ("False", "Unknown"):
         failing = "proxy"
     # An HAProxy that has rejected a new configuration goes on serving the last one.
     elif ingress == "Unknown" or (ingress == "False" and not is_haproxy_serving()):

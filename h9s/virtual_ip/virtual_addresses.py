@@ -5,6 +5,9 @@ its addresses before another one may take them. If this process is dead or froze
 
 There are two kinds of Lease: each address has one that names its holder, and each machine has one that it
 renews. In the kernel, an address has a short lifetime, which is extended after each renewal.
+
+The writes are padded (`api.cluster.full_size`). So a machine whose large packets are dropped loses its
+addresses as if it were dead, and cannot take them again.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from ipaddress import IPv4Address
 from typing import NoReturn
 
 from h9s._pb import coordination_pb2, core_pb2, meta_pb2
+from h9s.api.cluster.full_size import PADDING
 from h9s.api.kinds import ApiObject
 from h9s.api.network.virtual_ips import VIRTUAL_IP_LABEL
 from h9s.client.client import Client
@@ -27,7 +31,7 @@ from h9s.client.results import decode_object
 from h9s.client.retry import is_retriable
 from h9s.clock import Clock
 from h9s.concurrency.periods import until_beat
-from h9s.concurrency.time_limit import is_set_within
+from h9s.concurrency.time_limit import is_set_within, time_limit
 from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError, TimeoutExpiredError
 from h9s.virtual_ip.interface import AddressInterface
 from h9s.virtual_ip.leases import HOLD_SECONDS, AddressLeases
@@ -114,7 +118,7 @@ class VirtualAddresses:
         self._api_failures, self._api_was_slow = 0, False
         #: Why other servers would serve the control plane's address better, if they would, and since when.
         self._preference, self._preference_since = "", 0.0
-        #: Whether all addresses are left to others, because this machine is about to reboot.
+        #: Whether all addresses are left to others, because this machine is about to reboot or shut down.
         self._stands_aside = False
         #: Addresses that a machine outside the cluster uses, and when to look again.
         self._in_use: dict[str, float] = {}
@@ -171,6 +175,7 @@ class VirtualAddresses:
             return pause
         except (AlreadyExistsError, ConflictError, NotFoundError) as error:
             logger.debug("another machine was faster: %s", error.message)
+            await self._read_leases()
             pause = _CONFLICT_SECONDS
         except H9sError as error:
             self._report(f"cannot renew the lease of virtual addresses: {error.message}")
@@ -180,6 +185,20 @@ class VirtualAddresses:
             pause = _RETRY_SECONDS
         self._drop_expired()
         return pause
+
+    async def _read_leases(self) -> None:
+        """Read the current Leases after a conflict, if they can be had quickly. The watch may be far behind,
+        and every write would fail until it has caught up."""
+        try:
+            async with time_limit(_API_SECONDS):
+                listed = await self._client.list(
+                    coordination_pb2.Lease, NAMESPACE, label_selector=VIRTUAL_IP_LABEL
+                )
+        except (H9sError, TimeoutError) as error:
+            logger.debug("cannot read the leases: %r", error)
+            return
+        for lease in listed.items:
+            self._leases.observe(lease, now=self._clock.monotonic())
 
     def _report(self, problem: str) -> None:
         """Log a problem, once while it lasts: steps follow each other quickly."""
@@ -204,7 +223,11 @@ class VirtualAddresses:
                 await self._commit(operations)
             return self._pause(due)
         if taken or given_up or now >= self._renew_at:
-            await self._commit(self._leases.renew(wall=self._clock.wall(), take=taken, give_up=given_up))
+            operations = self._leases.renew(wall=self._clock.wall(), take=taken, give_up=given_up)
+            # If the only server's port dropped the padding, that machine would get all addresses.
+            if len(self._client.servers) > 1:
+                operations[0].padding = PADDING
+            await self._commit(operations)
             if taken:
                 await self._add(taken)
             self._extend()
@@ -222,7 +245,9 @@ class VirtualAddresses:
             self._interface.is_connected() and own is not None and str(own.ip) not in self._held
         )
         if not self._is_connected or self._stands_aside:
-            self._obstacle = "this machine reboots" if self._is_connected else "the interface is disconnected"
+            self._obstacle = (
+                "this machine shuts down" if self._is_connected else "the interface is disconnected"
+            )
             return {}
         due = self._due_of_services()
         self._obstacle = await self._why_not_vip() if self._vip else ""
@@ -375,7 +400,15 @@ class VirtualAddresses:
         self._drop(list(self._held), "gave up")
         self._remove(self._leases.assigned())
         try:
-            if operations := self._leases.stop(wall=self._clock.wall()):
-                await self._client.commit(operations, timeout=_STOP_SECONDS)
+            try:
+                await self._end_own_lease()
+            except ConflictError:
+                # A renewal that was cancelled has been committed all the same.
+                await self._read_leases()
+                await self._end_own_lease()
         except H9sError as error:
             logger.warning("other machines take over some seconds later: %s", error.message)
+
+    async def _end_own_lease(self) -> None:
+        if operations := self._leases.stop(wall=self._clock.wall()):
+            await self._client.commit(operations, timeout=_STOP_SECONDS)

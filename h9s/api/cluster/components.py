@@ -51,8 +51,19 @@ LIVENESS = (READY, SERVICE_PROXY_READY, INGRESS_CONTROLLER_READY)
 #: component's name.
 COMPONENT_LABEL = "h9s.io/component"
 
+#: The annotation of the Lease of a scheduler or controller manager that names a former holder who may not
+#: know yet that it was replaced. The apiserver refuses its writes.
+REPLACED_HOLDER = "h9s.io/replaced-holder"
+
 #: The label of the servers' Nodes. Its value is "true", as on k3s.
 CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
+
+
+def is_lost(node: Node) -> bool:
+    """Return whether the node's machine is dead or cannot do its work, so that others take over its roles. A
+    node is not lost if only its howbelet or its container runtime is down."""
+    ready = conditions.get(node.status.conditions, READY)
+    return ready is not None and ready.reason in (NODE_SILENT, HOWBELET_UNRESPONSIVE, BAD_NETWORK)
 
 
 def forwards_in_userspace(node: Node) -> bool:

@@ -43,6 +43,7 @@ from h9s.apiserver.commit.extensions import Extensions
 from h9s.apiserver.commit.flow_control import FlowControl, Priority, priority_of
 from h9s.apiserver.commit.key_queues import KeyQueues
 from h9s.apiserver.commit.pending_commits import Committed, OnDone, PendingCommit, PendingCommits
+from h9s.apiserver.commit.replaced_holders import require_not_replaced
 from h9s.apiserver.commit.retry_results import RetryResults
 from h9s.apiserver.commit.transactions import (
     MAX_TRANSACTION_BYTES,
@@ -299,6 +300,9 @@ class Committer:
         if commit.request.HasField("request_id"):
             transaction.request_id.CopyFrom(commit.request.request_id)
         try:
+            # This is asked last, so that nothing of a replaced holder follows its successor's second write.
+            if priority_of(commit.caller, commit.request.operations) is Priority.CONTROLLERS:
+                require_not_replaced(commit.caller, self.store.view())
             self.store.submit(transaction, partial(self._on_outcome, commit, transaction))
         except H9sError as error:
             self._finish(commit, error)

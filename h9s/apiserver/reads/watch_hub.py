@@ -38,6 +38,8 @@ _WAKE_BATCH = 100
 _RBAC_PREFIX = f"/{RBAC_GROUP}/"
 #: While roles and bindings keep changing, watches are authorized again this often.
 _AUTHORIZE_SECONDS = 0.25
+#: For how many bookmark periods a replica without a leader serves a watch that does not require one.
+_LEADERLESS_PERIODS = 2
 
 
 class Watcher:
@@ -75,6 +77,8 @@ class Watcher:
         self._is_undefined = False
         self._bookmark_periods = bookmark_periods
         self._require_leader = require_leader
+        #: How many bookmark periods have passed since the watch began.
+        self._periods = 0
         #: How many bookmark periods have passed since the last response.
         self._silent_periods = 0
         self._hub = hub
@@ -90,9 +94,10 @@ class Watcher:
         self._woken: asyncio.Future[None] | None = None
 
     async def next(self) -> api_pb2.WatchResponse:
-        """Return the next events, or a bookmark. Raises CompactedError, and UnavailableError if the watch
-        requires a leader and the replica has lost it. After the last events of a custom kind whose definition
-        is deleted, raises the InvalidError of an unknown kind.
+        """Return the next events, or a bookmark. Raises CompactedError, and UnavailableError if the replica
+        has lost its leader: at once if the watch requires a leader, and otherwise after some seconds. After
+        the last events of a custom kind whose definition is deleted, raises the InvalidError of an unknown
+        kind.
 
         The first response comes at once. It may be a bookmark, with the revision at which the watch starts.
         """
@@ -124,6 +129,7 @@ class Watcher:
 
     def request_bookmark(self) -> None:
         """Count a period that has passed, and have a bookmark sent if one is due and there is no event."""
+        self._periods += 1
         self._silent_periods += 1
         if self._silent_periods > self._bookmark_periods:
             self._bookmark_due = True
@@ -133,7 +139,9 @@ class Watcher:
 
     @property
     def _lacks_leader(self) -> bool:
-        return self._require_leader and self._hub.has_lost_leader
+        # Another replica may have a leader, so bookmarks must not keep a client here for ever. If none has,
+        # the client goes from one to the next, and each serves it for a while.
+        return self._hub.has_lost_leader and (self._require_leader or self._periods > _LEADERLESS_PERIODS)
 
     @property
     def _is_slow(self) -> bool:

@@ -70,7 +70,12 @@ def elected_daemon(
         ):
             loops = start(client)
             election = LeaderElection(
-                lease_client, component, identity, timings=CONTROL_LOOP_TIMINGS, nodes=loops.nodes
+                lease_client,
+                component,
+                identity,
+                timings=CONTROL_LOOP_TIMINGS,
+                nodes=loops.nodes,
+                unheard_seconds=client.unheard_seconds,
             )
             renewal = CertificateRenewal(Path(client_config), client, lease_client)
             async with asyncio.TaskGroup() as group:

@@ -91,7 +91,15 @@ class Issuer:
         self._node_name = node_name
         self._recorder = recorder
         identity = f"{node_name}-{client.rng.getrandbits(32):08x}"
-        self._election = LeaderElection(client, ORDER_LEASE, identity, timings=CONTROL_LOOP_TIMINGS)
+        self._election = LeaderElection(
+            client,
+            ORDER_LEASE,
+            identity,
+            timings=CONTROL_LOOP_TIMINGS,
+            nodes=tracker.nodes,
+            node_of=lambda holder: holder.rpartition("-")[0],
+            acts_outside=True,
+        )
         self._changed = asyncio.Event()
         self._secrets = ObjectWatches(client, node_name=node_name, on_change=lambda _: self._changed.set())
         #: The watched Secrets, each with the resourceVersion that was parsed.

@@ -8,11 +8,8 @@ from collections.abc import Iterator
 from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.machine.checks.finding import refuse
 from h9s.machine.identity import Role
-from h9s.pki import BACKDATE_SECONDS
+from h9s.pki import MAX_CLOCK_DIFFERENCE
 
-#: New certificates are backdated by BACKDATE_SECONDS. If each clock differs from one server's by at most half
-#: of that, any two machines accept each other's new certificates at once.
-MAX_CLOCK_DIFFERENCE = BACKDATE_SECONDS / 2
 #: A larger difference, in seconds, gets a warning, because it distorts the times in the history and in
 #: `howbectl`. Clocks that are synchronized by NTP differ by far less.
 _NOTABLE_DIFFERENCE = 2.0

@@ -1,8 +1,8 @@
 """The machine controller, a component of every machine.
 
 It is a set of independent tasks. On every machine, they watch the supervisor, forward the local API port,
-hold virtual addresses, keep the firewall current, and take part in upgrades and reboots. A server also keeps
-its client files current, coordinates reboots, and saves state snapshots.
+hold virtual addresses, keep the firewall current, and take part in upgrades, reboots and shutdowns. A server
+also keeps its client files current, coordinates reboots, and saves state snapshots.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import signal
 from dataclasses import replace
 from functools import partial
 
@@ -34,6 +35,7 @@ from h9s.machine.controller.gateway_updater import GatewayUpdater
 from h9s.machine.controller.hang_report import HangReport
 from h9s.machine.controller.server_search import ServerSearch
 from h9s.machine.controller.settings_report import report_settings
+from h9s.machine.controller.shutdown import hand_over_at_shutdown
 from h9s.machine.controller.supervisor_watch import watch_supervisor
 from h9s.machine.default_storage import apply_once
 from h9s.machine.firewall.commands import installed_firewalls, this_machine
@@ -133,6 +135,15 @@ async def _serve(
             why_prefer_others=partial(_why_prefer_others, gateway, gateways, server_nodes, settings, layout),
         )
         group.create_task(virtual_addresses.run(), name="virtual-addresses")
+        handover = hand_over_at_shutdown(
+            client,
+            virtual_addresses,
+            layout,
+            own_server=own_server,
+            has_other_gateway=lambda: any(each != gateway for each in gateways.ready()),
+            on_done=partial(os.kill, os.getppid(), signal.SIGUSR1),
+        )
+        group.create_task(handover, name="shutdown")
         upgrades = RequestWatch(client, machine=identity.node_name, layout=layout, rng=rng)
         group.create_task(upgrades.run(), name="requests to upgrade")
         maintenances = Informer(client, Maintenance)

@@ -7,19 +7,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import platform
 import re
-import signal
 import socket
 from collections.abc import Iterable
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
 
 from h9s._pb.maintenance_pb2 import MachineAnswer
 from h9s.api.machines.maintenance import DRILL
 from h9s.errors import H9sError
 from h9s.machine import systemd
+from h9s.machine.address_handover import addresses_given_up, run_nft
 from h9s.machine.checks import next_kernel
 from h9s.machine.checks.listeners import TCP, Listener, find_listeners
 from h9s.machine.maintenance import cut
@@ -28,17 +27,11 @@ from h9s.machine_parts.inventory import kinds_of
 from h9s.machine_parts.layout import HOWBELET, INGRESS, PROXY, Layout
 from h9s.machine_parts.probes import fetch
 from h9s.machine_parts.settings import MachineSettings
-from h9s.network.nftables import Nftables, NftablesError
+from h9s.network.nftables import Nftables
 from h9s.virtual_ip.virtual_addresses import VirtualAddresses
 
 logger = logging.getLogger(__name__)
 
-#: How long open requests get to finish before a virtual address moves.
-_FINISH_SECONDS = 2
-#: How long the move may take.
-_MOVE_SECONDS = 2
-#: How long TCP handshakes that have begun get to complete, before HAProxy is told to stop.
-_ACCEPT_SECONDS = 0.4
 #: The loopback, and the bridges of pods and of Docker.
 _INSIDE = re.compile(r"lo|docker0|br-[0-9a-f]{12}|h9s-.+|h9p.+")
 
@@ -94,37 +87,17 @@ class System:
 
     async def reboot(self) -> None:
         """Hand the virtual addresses over, and ask systemd for a reboot."""
-        if held := self._addresses.held:
-            await self._finish_requests(held)
-        self._addresses.stand_aside(aside=True)
+        async with addresses_given_up(self._addresses, self._layout, hurries=False):
+            logger.info("this machine has given up its virtual addresses")
         try:
-            await asyncio.sleep(_MOVE_SECONDS if held else 0)
             await asyncio.to_thread(systemd.systemctl, "reboot", "--no-block")
         except H9sError:
             self._addresses.stand_aside(aside=False)
             raise
 
-    async def _finish_requests(self, addresses: frozenset[str]) -> None:
-        """Hold back new connections to these addresses, and give open ones time to end. No connection
-        survives the move of its address, so as few as possible should be open then."""
-        # Imported here, since it would register the Ingress' metrics in this process.
-        from h9s.ingress.haproxy import running_haproxies
-
-        try:
-            await _nft(cut.no_new_connections(_FINISH_SECONDS + _MOVE_SECONDS, addresses=addresses))
-        except NftablesError as error:
-            logger.warning("requests may fail while the virtual addresses move: %s", error.message)
-            return
-        await asyncio.sleep(_ACCEPT_SECONDS)
-        for process in running_haproxies(self._layout.data(INGRESS)):
-            # HAProxy closes each connection after its next response. howbe-ingress then starts it again.
-            with suppress(ProcessLookupError):
-                os.kill(process, signal.SIGUSR1)
-        await asyncio.sleep(_FINISH_SECONDS - _ACCEPT_SECONDS)
-
     async def cut_off(self, seconds: int) -> None:
         """Disconnect the machine. The kernel ends the cut by itself after `seconds`."""
-        await _nft(await asyncio.to_thread(self._cut_rules, seconds))
+        await run_nft(await asyncio.to_thread(self._cut_rules, seconds))
 
     async def has_cut_rules(self) -> bool:
         """Return whether the rules of a cut exist. They stay when its time is over."""
@@ -133,7 +106,7 @@ class System:
     async def remove_cut(self) -> None:
         """Remove the rules that a cut has left."""
         for family in await _families():
-            await _nft(cut.removal(family))
+            await run_nft(cut.removal(family))
 
     def _cut_rules(self, seconds: int) -> str:
         sockets = systemd.systemctl("show", "--property=Listen", "ssh.socket", "sshd.socket")
@@ -171,14 +144,6 @@ def ssh_ports(listeners: Iterable[Listener], socket_units: str) -> set[int]:
     return {22, *found, *map(int, re.findall(r":(\d+) \(Stream\)", socket_units))}
 
 
-async def _nft(commands: str) -> str:
-    def run() -> str:
-        with closing(Nftables()) as nftables:
-            return nftables.run(commands)
-
-    return await asyncio.to_thread(run)
-
-
 async def _families() -> list[str]:
     """Return the families in which the table of a cut exists."""
-    return re.findall(rf"^table (\w+) {cut.TABLE}$", await _nft("list tables"), re.MULTILINE)
+    return re.findall(rf"^table (\w+) {cut.TABLE}$", await run_nft("list tables"), re.MULTILINE)

@@ -8,7 +8,9 @@ A process that hangs shows its stacks, and is then killed and restarted (`h9s.pr
 itself is watched by the machine controller and by systemd (`watchdog`).
 
 Signals: SIGTERM and SIGINT stop everything, the apiserver last. SIGHUP does the same, and then the installed
-version starts in this process. SIGUSR1, before the machine shuts down, has the howbelet end its pods.
+version starts in this process. SIGUSR1 comes before the machine shuts down. All components then hand over
+their roles (`machine.controller.shutdown`). The machine controller reports the end of that with another
+SIGUSR1, and then the howbelet ends its pods.
 """
 
 from __future__ import annotations
@@ -38,12 +40,15 @@ from h9s.programs.hangs.standstill import REPLAYING, STARTING
 from h9s.programs.hangs.threads import read_activity
 from h9s.programs.hangs.watch import HangWatch
 from h9s.programs.processes import record_of
+from h9s.programs.shutdown_notice import SHUTDOWN_NOTICE, ShutdownNotice
 
 logger = logging.getLogger(__name__)
 
 #: Handled in one place, by `sigtimedwait`; components get them as usual.
 _SIGNALS = frozenset({signal.SIGCHLD, signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1})
 _STOP_GRACE_SECONDS = 20.0
+#: How long the pods wait at most for the machine to hand over its roles.
+_HANDOVER_SECONDS = 4.0
 #: How often the supervisor looks for hangs and for a change of the machine's address.
 _CHECK_SECONDS = 1.0
 #: How long components may take to stop after a change of address. It is short, because their connections are
@@ -117,6 +122,10 @@ class Supervisor:
         #: The ids of killed processes that `waitpid` does not report yet, because a debugger traces them.
         self._held_by_debugger: set[int] = set()
         self._is_outdated = is_outdated
+        self._shutdown_notice = ShutdownNotice()
+        self._is_shutting_down = False
+        #: While the machine hands over its roles: when its pods stop at the latest, on the monotonic clock.
+        self._handover_ends_at: float | None = None
         self._processes: dict[str, _Process] = {}
         for component in components:
             name = component.process or component.name
@@ -151,11 +160,10 @@ class Supervisor:
                 logger.info("%s: stopping", signal.Signals(number).name)
                 self._stop_all(_STOP_GRACE_SECONDS)
                 return Ending.RELOAD if number == signal.SIGHUP else Ending.STOP
-            if number == signal.SIGUSR1:
-                self._shut_down_pods()
+            self._advance_shutdown(is_signalled=number == signal.SIGUSR1)
             # Ignore a new address while the machine shuts down, because a new howbelet would start the pods
             # again.
-            if all(each.is_wanted for each in self._processes.values()) and self._is_outdated():
+            if not self._is_shutting_down and self._is_outdated():
                 logger.info("this machine has a new address: restarting the components; pods keep running")
                 self._stop_all(_OUTDATED_GRACE_SECONDS)
                 return Ending.OUTDATED
@@ -166,6 +174,8 @@ class Supervisor:
     def _until_next_step(self) -> float:
         now = self._clock.monotonic()
         due = [now + _CHECK_SECONDS]
+        if self._handover_ends_at is not None:
+            due.append(self._handover_ends_at)
         for process in self._processes.values():
             due += [time for time in (process.restart_at, process.kill_at) if time is not None]
         return max(0.0, min(due) - now)
@@ -202,6 +212,7 @@ class Supervisor:
         name_process(process.name, [TITLE, *(each.name for each in process.components)])
         has_node = HOWBELET in self._processes
         SUPERVISION.set(Supervision(process.pulse, self._pulse, self._hangs, has_node))
+        SHUTDOWN_NOTICE.set(self._shutdown_notice)
         WATCHDOG.set(self._watchdog)
         # The howbelet unblocks SIGUSR1 itself, when it can handle it.
         own = {signal.SIGUSR1} if process.name == HOWBELET else set()
@@ -301,13 +312,28 @@ class Supervisor:
         process.pid, process.watch, process.kill_at, process.is_killed = 0, None, None, False
         return True
 
+    def _advance_shutdown(self, *, is_signalled: bool) -> None:
+        """Begin the handover at the first SIGUSR1. End the pods at the second one, or when the handover has
+        had its time."""
+        now = self._clock.monotonic()
+        if is_signalled and not self._is_shutting_down:
+            logger.info("the machine is shutting down: it hands over its roles")
+            self._is_shutting_down = True
+            self._shutdown_notice.give()
+            controller = self._processes.get(MACHINE_CONTROLLER)
+            will_report = controller is not None and controller.pid != 0
+            self._handover_ends_at = now + _HANDOVER_SECONDS if will_report else now
+        elif self._handover_ends_at is not None and (is_signalled or now >= self._handover_ends_at):
+            self._handover_ends_at = None
+            self._shut_down_pods()
+
     def _shut_down_pods(self) -> None:
         """Tell the howbelet to end its pods, have them replaced elsewhere, and then end. It is not started
         again."""
         process = self._processes.get(HOWBELET)
         if process is None:
             return
-        logger.info("the machine is shutting down: its pods stop, and start on other machines")
+        logger.info("the machine's pods stop, and start on other machines")
         if process.restart_at is not None:
             # The howbelet has just failed, but its pods still run. Start it now, so that it can end them.
             self._start(process)

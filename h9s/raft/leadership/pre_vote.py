@@ -10,6 +10,9 @@ it at the same moment. So they begin one after the other, and a replica that has
 otherwise several would become candidates in one term and split the votes. If two ask each other, the one
 whose id sorts first does not give in.
 
+A replica that should not lead (`eligibility`) lets one election timeout pass before it asks. It is elected
+only if no other replica can be, for example because they lack some of its entries.
+
 PySyncObj begins an election when its deadline has passed. This module sets that deadline.
 """
 
@@ -19,6 +22,7 @@ from collections.abc import Callable
 
 from h9s._pb import log_pb2
 from h9s.raft.core import RaftCore
+from h9s.raft.leadership.eligibility import LeaderEligibility
 from h9s.raft.rules import is_majority
 from h9s.raft.transport.core_transport import SendFunction
 
@@ -35,10 +39,19 @@ _YIELD = (0.5, 1.0)
 class PreVote:
     """Decides when one replica may become a candidate."""
 
-    def __init__(self, core: RaftCore, send: SendFunction, is_connected: Callable[[str], bool]) -> None:
+    def __init__(
+        self,
+        core: RaftCore,
+        send: SendFunction,
+        is_connected: Callable[[str], bool],
+        eligibility: LeaderEligibility,
+    ) -> None:
         self._core = core
         self._send = send
         self._is_connected = is_connected
+        self._eligibility = eligibility
+        #: Whether this replica has let the others go first since it last heard a leader.
+        self._has_stood_back = False
         #: When the last AppendEntries of a leader came, in monotonic seconds.
         self.last_heard = float("-inf")
         #: Until then the leader is known to be gone, and pre-votes follow one another quickly.
@@ -80,7 +93,13 @@ class PreVote:
             # A deadline in the past makes PySyncObj begin the election in this tick.
             core.set_election_deadline(now - 1.0)
             return True
-        if core.next_deadline() <= now:
+        if core.next_deadline() > now:
+            return False
+        if self._eligibility.own_reason_against and not self._has_stood_back:
+            self._has_stood_back = True
+            core.forget_leader()
+            core.postpone_election()
+        else:
             self._ask(now)
         return False
 
@@ -98,7 +117,7 @@ class PreVote:
         self._early_requests.clear()
         self._refused_once.clear()
         self._yielded.clear()
-        self._is_asking = False
+        self._is_asking = self._has_stood_back = False
         # A leader that has chosen this replica as its successor may send more messages. They must not call
         # off that election.
         self._may_campaign = self._may_campaign and self._successor_in_term == self._core.term

@@ -20,7 +20,8 @@ from h9s._pb.config_pb2 import Secret
 from h9s._pb.sync_pb2 import Sync
 from h9s.api.stacks import syncs
 from h9s.client.client import Client
-from h9s.client.election import LeaderElection, LeaseTimings
+from h9s.client.daemons.server_election import lead_among_servers
+from h9s.client.election import LeaseTimings
 from h9s.client.events import EventRecorder
 from h9s.client.informer import Informer
 from h9s.client.objects.updates import change_status
@@ -51,14 +52,21 @@ class Coordinator:
 
     async def run(self) -> None:
         """Run until cancelled."""
-        election = LeaderElection(self._client, syncs.LEASE, self._server, timings=_TIMINGS)
+        election = partial(
+            lead_among_servers,
+            self._client,
+            self._lead,
+            lease=syncs.LEASE,
+            server=self._server,
+            timings=_TIMINGS,
+        )
         self._syncs.add_handler(self._wake)
         async with Tasks(self._wake_run) as tasks:
             while True:
                 self._wake_run.clear()
                 wanted: dict[str, Callable[[], Coroutine[Any, Any, None]]] = {"Syncs": self._syncs.run}
                 for sync in self._syncs.items():
-                    wanted[syncs.LEASE] = partial(election.run, self._lead)
+                    wanted[syncs.LEASE] = election
                     wanted[_task_name(sync)] = partial(self._report_missing_programs, sync)
                 await tasks.keep(wanted)
                 await self._wake_run.wait()

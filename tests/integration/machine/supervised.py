@@ -10,6 +10,7 @@ import sys
 from pathlib import Path
 
 from h9s.clock import SystemClock
+from h9s.machine.supervisor import supervisor
 from h9s.machine.supervisor.supervisor import Ending, Supervisor
 from h9s.machine_parts.forking import preload
 from h9s.machine_parts.inventory import Component
@@ -51,6 +52,8 @@ def main() -> None:
         vars(watch)["RUNNING"] = standstill.Limits(waiting=2.0, computing=2.0)
         standstill.BLOCKED_SECONDS = 4.0
         watch.STARTING_BEATS = 1
+    if "HANDOVER_SECONDS" in os.environ:
+        vars(supervisor)["_HANDOVER_SECONDS"] = float(os.environ["HANDOVER_SECONDS"])
     preload(components)
     ending = Supervisor(
         components,

@@ -121,6 +121,27 @@ def test_the_howbelet_ends_its_pods_when_the_machine_shuts_down(start):
     assert supervised.notes("proxy") == ["runs", "SIGTERM"]
 
 
+def test_the_pods_end_when_the_machine_has_handed_over_its_roles(start, monkeypatch):
+    monkeypatch.setenv("HANDOVER_SECONDS", "3600")
+    supervised = start(howbelet=0, **{"machine-controller": 0})
+    block_until(lambda: supervised.notes("howbelet") and supervised.notes("machine-controller"))
+    supervised.process.send_signal(signal.SIGUSR1)
+    block_until(lambda: "shutdown" in supervised.notes("machine-controller"))
+    assert supervised.notes("howbelet") == ["runs"]
+    (supervised.folder / "handed-over").touch()
+    block_until(lambda: supervised.notes("howbelet") == ["runs", "SIGUSR1"])
+    supervised.end(signal.SIGTERM)
+
+
+def test_the_pods_end_although_the_handover_does_not(start, monkeypatch):
+    monkeypatch.setenv("HANDOVER_SECONDS", "0.1")
+    supervised = start(howbelet=0, **{"machine-controller": 0})
+    block_until(lambda: supervised.notes("howbelet") and supervised.notes("machine-controller"))
+    supervised.process.send_signal(signal.SIGUSR1)
+    block_until(lambda: supervised.notes("howbelet") == ["runs", "SIGUSR1"])
+    supervised.end(signal.SIGTERM)
+
+
 def test_a_howbelet_that_has_just_failed_ends_its_pods_too(start):
     supervised = start(howbelet=3, proxy=0)
     # Its pauses are long by then.

@@ -2,7 +2,7 @@ import asyncio
 
 import pytest
 
-from h9s._pb import coordination_pb2, core_pb2
+from h9s._pb import api_pb2, cluster_pb2, coordination_pb2, core_pb2
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.client import LeaderElection, LeaseTimings
 from h9s.client.election import NAMESPACE
@@ -42,8 +42,16 @@ class Candidate:
 
 
 def holder(api):
-    (stored,) = api.objects.objects.values()
+    (stored,) = (each for each in api.objects.objects.values() if each.value.type_url.endswith("Lease"))
     return coordination_pb2.Lease.FromString(stored.value.value).spec.holder_identity
+
+
+def set_reason(api, nodes, name, reason):
+    """Give a node's condition Ready this reason, in the cluster and in a candidate's cache."""
+    node = core_pb2.Node(metadata=ObjectMeta(name=name))
+    node.status.conditions.add(type="Ready", status="Unknown", reason=reason)
+    api.objects.put(node)
+    nodes.apply(("", name), node)
 
 
 @virtual
@@ -277,6 +285,7 @@ async def test_a_lease_lasts_longer_while_the_apiservers_are_slow():
     [
         ("a.example", "NodeStatusUnknown", 1, 3),
         ("a.example", "NodeStatusUnknown", 5, 5),
+        ("a.example", "BadNetwork", 1, 3),
         ("a.example", "HowbeletStopped", 1, 15),
         ("a", "NodeStatusUnknown", 1, 15),
     ],
@@ -289,9 +298,153 @@ async def test_a_holder_whose_node_is_lost_forfeits_the_extension(name, reason, 
     api.objects.put(lease)
     second, died = Candidate(api, "b.scheduler", nodes=nodes), now()
     await asyncio.sleep(after)
-    node = core_pb2.Node(metadata=ObjectMeta(name=name))
-    node.status.conditions.add(type="Ready", status="Unknown", reason=reason)
-    nodes.apply(("", name), node)
+    set_reason(api, nodes, name, reason)
     await until(lambda: second.leads, seconds=20)
     assert seconds <= now() - died < seconds + 0.5
     await second.stop()
+
+
+async def holder_and_standby(api, **kwargs):
+    first = Candidate(api, "a.scheduler", **kwargs)
+    await until(lambda: first.leads)
+    kwargs = {key: value for key, value in kwargs.items() if key in ("nodes", "acts_outside")}
+    second = Candidate(api, "b.scheduler", **kwargs)
+    await asyncio.sleep(2.0)
+    return first, second
+
+
+@virtual
+async def test_a_holder_that_renews_on_a_lost_node_stops_before_its_successor_starts():
+    api, nodes = FakeApi(), Collection(core_pb2.Node)
+    # The holder does not watch the nodes: it may be of the previous release, or hear no news of itself.
+    first = Candidate(api, "a.scheduler")
+    await until(lambda: first.leads)
+    second = Candidate(api, "b.scheduler", nodes=nodes)
+    await asyncio.sleep(2.0)
+    set_reason(api, nodes, "a", "BadNetwork")
+    lost = now()
+    await until(lambda: second.leads)
+    assert first.terms[0][1] < now() - 1.0 < lost + 3.0
+    await asyncio.sleep(60.0)
+    assert (first.leads, len(first.terms), second.terms) == (False, 1, [])
+    await first.stop()
+    await second.stop()
+
+
+@virtual
+async def test_work_outside_the_api_is_not_taken_over_before_an_extended_lease_has_expired():
+    api, nodes = FakeApi(), Collection(core_pb2.Node)
+    lease = coordination_pb2.Lease(metadata=ObjectMeta(name="scheduler", namespace=NAMESPACE))
+    lease.spec.holder_identity, lease.spec.lease_duration_seconds = "a.backups", 15
+    api.objects.put(lease)
+    set_reason(api, nodes, "a", "NodeStatusUnknown")
+    second, began = Candidate(api, "b.backups", nodes=nodes, acts_outside=True), now()
+    await asyncio.sleep(1.0)
+    # A third one must wait as long, although the second has written itself into the record and then stops.
+    await second.stop()
+    third = Candidate(api, "c.backups", nodes=nodes, acts_outside=True)
+    await until(lambda: third.leads, seconds=20)
+    assert now() - began >= 15
+    assert not second.terms
+    await third.stop()
+
+
+@virtual
+async def test_the_holder_stays_if_all_candidates_are_on_lost_nodes():
+    api, nodes = FakeApi(), Collection(core_pb2.Node)
+    first, second = await holder_and_standby(api, nodes=nodes)
+    set_reason(api, nodes, "b", "BadNetwork")
+    set_reason(api, nodes, "a", "BadNetwork")
+    await asyncio.sleep(60.0)
+    assert first.leads
+    assert not first.terms
+    await first.stop()
+    await until(lambda: second.leads)
+    await second.stop()
+
+
+@virtual
+async def test_an_outdated_view_of_the_nodes_replaces_no_holder():
+    api, nodes = FakeApi(), Collection(core_pb2.Node)
+    first, second = await holder_and_standby(api, nodes=nodes)
+    set_reason(api, nodes, "a", "NodeStatusUnknown")
+    set_reason(api, Collection(core_pb2.Node), "a", "HowbeletReady")
+    await asyncio.sleep(30.0)
+    assert first.leads
+    assert not first.terms
+    await first.stop()
+    await second.stop()
+
+
+@virtual
+async def test_a_holder_whose_commits_are_not_heard_makes_way():
+    api, stuck_since = FakeApi(), []
+    first, second = await holder_and_standby(
+        api, unheard_seconds=lambda: now() - stuck_since[0] if stuck_since else 0.0
+    )
+    stuck_since.append(now())
+    await until(lambda: second.leads)
+    assert first.terms[0][1] <= now() < stuck_since[0] + 3.0
+    await first.stop()
+    await second.stop()
+
+
+def with_servers(api, count):
+    """Have the status name so many connected servers."""
+    serve = api._serve
+
+    def serve_with_replicas(server, method, request):
+        answer = serve(server, method, request)
+        if isinstance(answer, cluster_pb2.ClusterStatusResponse):
+            for address in api.servers[:count]:
+                answer.replicas.add(id=address, api_address=address, connected=True)
+        return answer
+
+    api._serve = serve_with_replicas
+    return api
+
+
+@virtual
+async def test_a_machine_that_shuts_down_hands_over_at_once_and_takes_the_lease_only_as_the_last_one():
+    api, shuts_down = with_servers(FakeApi(), 3), asyncio.Event()
+    first, second = await holder_and_standby(api, shutdown=shuts_down.wait)
+    shuts_down.set()
+    began = now()
+    await until(lambda: second.leads)
+    assert first.terms[0][1] <= now() < began + 0.2
+    third = Candidate(api, "c.scheduler")
+    await asyncio.sleep(1.0)
+    await second.stop()
+    await until(lambda: third.leads)
+    await third.stop()
+    await until(lambda: first.leads)
+    await asyncio.sleep(20.0)
+    assert (first.leads, len(first.terms)) == (True, 1)
+    await first.stop()
+
+
+@virtual
+async def test_the_only_server_leads_to_the_end_of_its_shutdown():
+    api, shuts_down = with_servers(FakeApi(), 1), asyncio.Event()
+    only = Candidate(api, "a.scheduler", shutdown=shuts_down.wait)
+    await until(lambda: only.leads)
+    shuts_down.set()
+    await asyncio.sleep(20.0)
+    assert only.leads
+    assert not only.terms
+    await only.stop()
+
+
+@virtual
+async def test_a_release_does_not_lose_to_its_own_cancelled_renewal():
+    api = FakeApi()
+    first = Candidate(api, "a")
+    await until(lambda: first.leads)
+
+    def stop_during_renewal(server, method, request):
+        if isinstance(request, api_pb2.CommitRequest) and request.operations[0].renewal:
+            first.task.cancel()
+
+    api.intercept = stop_during_renewal
+    await asyncio.wait([first.task])
+    assert holder(api) == ""

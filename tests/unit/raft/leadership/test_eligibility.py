@@ -1,4 +1,4 @@
-"""A replica whose disk is nearly full does not lead where another can."""
+"""A replica with a full disk or another trouble does not lead where another can."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from h9s.errors import DiskFullError, H9sError, RefusedError
-from h9s.raft.leadership.disk_health import FullDiskLeadershipTransfer, LeaderEligibility
+from h9s.raft.leadership.eligibility import IneligibleLeaderTransfer, LeaderEligibility
 from tests.unit.raft.cluster import Cluster, put
 from tests.unit.raft.harness import virtual
 
@@ -55,11 +55,11 @@ def test_a_leader_with_a_full_disk_keeps_leading_without_an_up_to_date_successor
 def test_a_failed_transfer_is_tried_again_later():
     now, begun = [0.0], []
     eligibility = eligibility_of(RaftCore())
-    full_disk_transfer = FullDiskLeadershipTransfer(
+    full_disk_transfer = IneligibleLeaderTransfer(
         eligibility=eligibility, transfer_leadership=lambda: begun.append(now[0]), monotonic=lambda: now[0]
     )
     full_disk_transfer.consider()
-    eligibility.own_reason_against = "its disk is nearly full"
+    eligibility.disk_trouble = "its disk is nearly full"
     for _ in range(25):
         full_disk_transfer.consider()
         now[0] += 1
@@ -112,3 +112,31 @@ async def test_where_all_disks_are_full_the_leader_stays_and_refuses():
     assert cluster.leader.replica_id == first
     with pytest.raises(DiskFullError):
         await write(cluster, "/core/Pod/a/x")
+
+
+@virtual
+async def test_a_leader_that_stands_aside_is_replaced_and_does_not_win_the_next_election():
+    cluster = await Cluster().start_all()
+    first = cluster.leader
+    first.stand_aside("its machine is shutting down")
+    await asyncio.sleep(0.5)
+    assert cluster.leader is not first
+    terms_led = []
+    first.on_leadership_change(lambda now: terms_led.append(now.term) if now.role == "leader" else None)
+    for _ in range(6):
+        name = cluster.leader.replica_id
+        await cluster.crash(name)
+        await asyncio.sleep(4)
+        await cluster.start(name)
+        await cluster.settle()
+    assert not terms_led
+
+
+@virtual
+async def test_a_replica_that_stands_aside_leads_if_no_other_can():
+    cluster = await Cluster().start_all()
+    for store in [*cluster.followers, cluster.leader]:
+        store.stand_aside("its node is lost")
+        await asyncio.sleep(1)
+    await cluster.crash(cluster.leader.replica_id)
+    assert (await write(cluster, "/core/Pod/a/x")).failure is None
