@@ -53,7 +53,7 @@ class FaultInjector:
             )  # fmt: skip
         return (
             *alone, self._jump_clock, self._fill_disk, self._cut, self._mute,
-            self._heal, self._heal, self._heal, self._reset, self._slow_link,
+            self._heal, self._heal, self._heal, self._reset, self._slow_link, self._break_port,
             self._isolate_leader, self._crash_leader, self._crash_all, self._restart, self._slow_disk,
             self._power_failure, self._leave, self._pause, self._pause,
             self._strike, self._strike, self._strike,
@@ -74,6 +74,13 @@ class FaultInjector:
         source, target = self._two()
         self._replicas.trace(f"drop messages {source} -> {target}")
         self._replicas.network.drop_messages(source, target)
+
+    async def _break_port(self) -> None:
+        """For some seconds, large messages neither reach a replica nor leave it."""
+        name, bad_ports = self._rng.choice(self._replicas.names), self._replicas.network.bad_ports
+        self._replicas.trace(f"the port of {name} drops large messages")
+        bad_ports.add(name)
+        self._replicas.loop.call_later(self._rng.uniform(0.5, 5.0), bad_ports.discard, name)
 
     async def _heal(self) -> None:
         first, second = self._two()

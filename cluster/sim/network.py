@@ -4,6 +4,9 @@ Connections behave like TCP: messages keep their order, and a broken connection 
 flight. Two faults are worse than TCP's, because Raft must be safe even then. `drop_messages` loses messages
 in one direction without breaking the connection. With `datagrams`, messages overtake each other, are lost or
 repeated, or arrive a second late on another connection.
+
+A port with a wrong MTU drops large messages. As with TCP, all later ones wait behind such a message, until
+the connection breaks.
 """
 
 from __future__ import annotations
@@ -22,6 +25,10 @@ Pair = frozenset[str]
 #: A fault that is caused when a message from the first replica to the second was delivered.
 Strike = Callable[[str, str], None]
 
+#: A port with a wrong MTU drops messages with more bytes than this.
+LARGE_BYTES = 1400
+#: A connection breaks when a message has not been acknowledged for so long.
+_STUCK_SECONDS = 2.0
 _RECONNECT_SECONDS = 0.05
 _DATAGRAM_LOSS = 0.01
 _DATAGRAM_REPEAT = 0.2
@@ -55,6 +62,10 @@ class SimNetwork:
         self._connected: dict[Pair, bool] = dict.fromkeys(self.latency, False)
         self._cut: dict[Pair, bool] = dict.fromkeys(self.latency, False)
         self._dropping: dict[tuple[str, str], bool] = {}
+        #: The replicas whose ports drop large messages.
+        self.bad_ports: set[str] = set()
+        #: By source and target: the epoch of the last connection on which a large message got stuck.
+        self._stuck: dict[tuple[str, str], int] = {}
         self._arrival: dict[tuple[str, str], float] = {}
         self._stalled_until: dict[str, float] = {}
         #: Events for a replica that gets no processor time.
@@ -98,7 +109,7 @@ class SimNetwork:
         pair = frozenset((source, target))
         if not self._connected[pair]:
             return False
-        if self._dropping.get((source, target)):
+        if self._dropping.get((source, target)) or self._gets_stuck(source, target, len(data)):
             return True
         self.messages += 1
         leaves = max(self._loop.time(), self._stalled_until.get(source, 0.0))
@@ -112,6 +123,21 @@ class SimNetwork:
         self._arrival[(source, target)] = at
         self._loop.call_at(at, self._deliver, source, target, data, self._epochs[pair])
         return True
+
+    def _gets_stuck(self, source: str, target: str, size: int) -> bool:
+        pair = frozenset((source, target))
+        epoch = self._epochs[pair]
+        if self._stuck.get((source, target)) == epoch:
+            return True
+        if size <= LARGE_BYTES or self.bad_ports.isdisjoint(pair):
+            return False
+        self._stuck[source, target] = epoch
+        self._loop.call_later(_STUCK_SECONDS, self._give_up, source, target, epoch)
+        return True
+
+    def _give_up(self, source: str, target: str, epoch: int) -> None:
+        if self._epochs[frozenset((source, target))] == epoch:
+            self.reset(source, target)
 
     def _copies(self) -> int:
         chance = self._rng.random()
@@ -196,6 +222,7 @@ class SimNetwork:
     def heal(self, *, latency: float) -> None:
         """End all faults. Messages in flight still arrive."""
         self._strikes.clear()
+        self.bad_ports.clear()
         self._datagrams = False
         for pair in self.latency:
             first, second = sorted(pair)

@@ -20,7 +20,15 @@ from h9s.client.connection import metrics
 from h9s.client.connection.calls import Calls, WriteAttempts
 from h9s.client.connection.grpc_errors import to_error
 from h9s.client.connection.transport import COMMIT_STREAM, Duplex, Transport
-from h9s.client.retry import DEFAULT_POLICY, Backoff, RequestIds, RetryPolicy, is_retriable, run_group
+from h9s.client.retry import (
+    DEFAULT_POLICY,
+    Backoff,
+    OutcomeForgottenError,
+    RequestIds,
+    RetryPolicy,
+    is_retriable,
+    run_group,
+)
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import (
@@ -362,6 +370,8 @@ class CommitStream:
             pending.awaits_retry = True
             wait = self._calls.wait_after(error, pending.backoff)
             asyncio.get_running_loop().call_later(wait, self._retry, tag)
+        elif isinstance(error, RequestExpiredError) and pending.attempts.maybe_executed:
+            self._fail(tag, OutcomeForgottenError.after(error))
         else:
             self._fail(tag, error)
 
@@ -379,9 +389,11 @@ class CommitStream:
         It is done at most once, and only if the commit was certainly not executed. Otherwise the new id could
         make the server execute the commit twice.
         """
-        if pending.attempts.maybe_executed or pending.has_new_id or not error.server_time_ms:
+        if not error.server_time_ms:
             return False
         self._request_ids.correct(error.server_time_ms)
+        if pending.attempts.maybe_executed or pending.has_new_id:
+            return False
         pending.item.commit.request_id.CopyFrom(self._request_ids.new())
         pending.has_new_id = True
         return True

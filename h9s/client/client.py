@@ -39,7 +39,7 @@ from h9s.client.nodes.proxies import Proxies
 from h9s.client.objects.history import History
 from h9s.client.objects.stored_objects import StoredObjects
 from h9s.client.results import Listing, WatchBatch, decode_batch, decode_mixed_batch, decode_object
-from h9s.client.retry import DEFAULT_POLICY, RequestIds, RetryPolicy
+from h9s.client.retry import DEFAULT_POLICY, OutcomeForgottenError, RequestIds, RetryPolicy
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import InvalidError, NotFoundError, RequestExpiredError
@@ -393,9 +393,12 @@ class Client:
             except RequestExpiredError as error:
                 # This machine's clock may be wrong, so try once more with an id that has the server's time.
                 # That is safe only if no attempt was executed, because a new id makes it a new write.
-                if attempts.maybe_executed or has_new_id or not error.server_time_ms:
+                if error.server_time_ms:
+                    self._request_ids.correct(error.server_time_ms)
+                if attempts.maybe_executed:
+                    raise OutcomeForgottenError.after(error) from error
+                if has_new_id or not error.server_time_ms:
                     raise
-                self._request_ids.correct(error.server_time_ms)
                 has_new_id = True
 
     async def _write(self, obj: M, operation: api_pb2.Operation, timeout: float | None) -> M:

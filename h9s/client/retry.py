@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 
 from h9s._pb import api_pb2
 from h9s.clock import Clock, wall_ms
-from h9s.errors import FutureRevisionError, H9sError, TimeoutExpiredError
+from h9s.errors import FutureRevisionError, H9sError, RequestExpiredError, TimeoutExpiredError
 
 T = TypeVar("T")
 
@@ -88,6 +88,20 @@ def is_retriable(error: H9sError) -> bool:
     """Return whether the same call may succeed later or on another server: the error says so, the attempt
     timed out, or the replica has not yet applied the requested revision."""
     return error.retriable or isinstance(error, TimeoutExpiredError | FutureRevisionError)
+
+
+class OutcomeForgottenError(RequestExpiredError, TimeoutExpiredError):
+    """An attempt of a write got no answer, and the next one was refused for the age of its request id.
+
+    That happens to a program's first write if it times out, and a leader's clock was ahead earlier. As after
+    any timeout, the write may or may not have been done, and the program can go on.
+    """
+
+    @classmethod
+    def after(cls, refusal: RequestExpiredError) -> OutcomeForgottenError:
+        """Return the error for a write that has ended with this refusal."""
+        message = f"it is unknown whether the write was done: {refusal.message}"
+        return cls(message, server_time_ms=refusal.server_time_ms)
 
 
 class RequestIds:

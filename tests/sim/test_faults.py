@@ -112,6 +112,16 @@ async def test_messages_are_dropped_in_one_direction_only(bench):
 
 
 @on
+async def test_a_large_message_at_a_bad_port_holds_up_all_later_ones_until_the_connection_breaks(bench):
+    bench.network.bad_ports.add("r2")
+    bench.send([1, 10**1500, 2])
+    await asyncio.sleep(3)
+    bench.send([3])
+    await asyncio.sleep(1)
+    assert bench.numbers() == [1, 3]
+
+
+@on
 async def test_a_stalled_replica_sends_late_and_in_order(bench):
     bench.network.stall("r1", 5.0)
     bench.send(range(5))

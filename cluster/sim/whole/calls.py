@@ -2,7 +2,8 @@
 
 Messages are serialized, take time, and keep their order within a call. The calls of a killed process break at
 once; those of a machine that is cut off fall silent until a ping would have failed. Those of a process that
-hangs stay open, and it accepts new ones: gRPC's own threads do that without the event loop.
+hangs stay open, and it accepts new ones: gRPC's own threads do that without the event loop. A call
+whose large message meets a bad port falls silent too.
 """
 
 from __future__ import annotations
@@ -10,13 +11,15 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping
+from functools import partial
 from typing import Any, NoReturn, cast
 
+from cluster.sim.network import LARGE_BYTES
 from cluster.sim.whole.loop import SimLoop
 from h9s._pb import api_pb2
 from h9s.api.machines.machine_names import OwnMachine
 from h9s.client.connection.grpc_errors import TRAILER, to_error
-from h9s.client.connection.transport import Method, NotConnectedError
+from h9s.client.connection.transport import COMMIT_STREAM, Method, NotConnectedError
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError
 
@@ -32,6 +35,12 @@ class ApiNetwork:
         self.rng = rng
         self.servers: dict[str, Process] = {}
         self.unreachable: set[str] = set()
+        #: The machines whose ports drop large messages.
+        self.bad_ports: set[str] = set()
+        #: The machines whose streams of commits deliver nothing, although their other calls work.
+        self.losing_commits: set[str] = set()
+        #: The servers whose clocks are so wrong that they accept no certificate.
+        self.rejecting: set[str] = set()
         self.calls: dict[Call, None] = {}
         #: The part of all messages that are held up for up to a second, so that caches fall behind.
         self.stalls = 0.0
@@ -49,7 +58,7 @@ class ApiNetwork:
         self.unreachable.add(machine)
         for call in list(self.calls):
             if not self.connects(*(end.machine for end in call.ends)):
-                call.break_off(self.rng.uniform(*_CLIENT_PATIENCE), self.rng.uniform(*_SERVER_PATIENCE))
+                call.fall_silent()
 
 
 class Process:
@@ -153,13 +162,16 @@ class Call:
         )
         server = network.servers[address]
         self.ends = (client, server)
+        self._is_commit_stream = method.path == COMMIT_STREAM.path
         if not network.connects(client.machine, address):
             self._answers.send(NotConnectedError(f"{address}: no answer"), _CONNECT_SECONDS)
+        elif address in network.rejecting:
+            self._answers.send(NotConnectedError(f"{address}: the handshake failed"))
         elif not (client.is_alive and server.is_alive):
             self._answers.send(NotConnectedError(f"{address}: Connection refused"))
         else:
             network.calls[self] = None
-            context = _Context(client, self._answers, timeout)
+            context = _Context(client, partial(self._send, self._answers), timeout)
             serving = self._serve(server.handlers[method.path], context)
             self._serving = server.loop.create_task_of(server, serving)
 
@@ -176,8 +188,16 @@ class Call:
             self._network.calls.pop(self, None)
 
     async def write(self, request: Any) -> None:
-        if self in self._network.calls:
-            self._requests.send(request.SerializeToString())
+        is_lost = self._is_commit_stream and self.ends[0].machine in self._network.losing_commits
+        if self in self._network.calls and not is_lost:
+            self._send(self._requests, request.SerializeToString())
+
+    def _send(self, pipe: _Pipe, data: bytes) -> None:
+        machines = {end.machine for end in self.ends}
+        if len(data) > LARGE_BYTES and len(machines) > 1 and machines & self._network.bad_ports:
+            self.fall_silent()
+        else:
+            pipe.send(data)
 
     async def done_writing(self) -> None:
         if self in self._network.calls:
@@ -193,6 +213,11 @@ class Call:
     def cancel(self) -> None:
         self.break_off(0.0, 0.0)
 
+    def fall_silent(self) -> None:
+        """No further message arrives. Each end notices that when a ping would have failed."""
+        rng = self._network.rng
+        self.break_off(rng.uniform(*_CLIENT_PATIENCE), rng.uniform(*_SERVER_PATIENCE))
+
     def break_off(self, client_seconds: float, server_seconds: float) -> None:
         """No further message is sent. The two ends notice that after these times."""
         if self in self._network.calls:
@@ -204,15 +229,15 @@ class Call:
 class _Context:
     """What handlers use of gRPC's ServicerContext."""
 
-    def __init__(self, client: Process, answers: _Pipe, timeout: float | None) -> None:
-        self._answers = answers
+    def __init__(self, client: Process, send: Callable[[bytes], None], timeout: float | None) -> None:
+        self._send = send
         self.auth_context = lambda: {"x509_pem_cert": [client.certificate]}
         self.invocation_metadata = lambda: (("user-agent", client.own.agent),)
         self.peer = lambda: "ipv4:127.0.0.1:1"
         self.time_remaining = lambda: timeout
 
     async def write(self, answer: Any) -> None:
-        self._answers.send(answer.SerializeToString())
+        self._send(answer.SerializeToString())
 
     async def abort(self, _code: object, _message: str, trailers: Any) -> NoReturn:
         raise to_error(api_pb2.ErrorDetail.FromString(dict(trailers)[TRAILER]))

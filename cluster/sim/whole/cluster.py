@@ -9,7 +9,7 @@ import os
 import random
 import shutil
 import tempfile
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -29,6 +29,7 @@ from h9s.api.kinds import ApiObject, M
 from h9s.api.machines.machine_names import Claimant, OwnMachine
 from h9s.api.stacks.stack_labels import SERVER_LABEL
 from h9s.apiserver.auth.server_certificate import Pki, ServerIdentity
+from h9s.apiserver.fitness import Fitness
 from h9s.apiserver.nodes.node_health import ProbeResult
 from h9s.apiserver.secret_encryption import SecretKey
 from h9s.apiserver.server import ApiServer
@@ -52,6 +53,8 @@ T = TypeVar("T")
 APISERVER, SCHEDULER, CONTROLLERS, HOWBELET = "apiserver", "scheduler", "controller-manager", "howbelet"
 #: Howbelets sync their files, which costs nothing in memory.
 _FOLDER = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
+#: About how long a supervisor waits for its machine to hand over.
+_HANDOVER_SECONDS = 0.1
 _BEGINNING = cast(Clock, SimpleNamespace(wall=lambda: EPOCH))
 
 
@@ -97,6 +100,10 @@ class SimCluster:
         self.network = ApiNetwork(self._new_rng())
         self._processes: dict[tuple[str, str], Process] = {}
         self._buttons: dict[str, PowerButton] = {}
+        #: By machine: the supervisor's notice of a shutdown.
+        self._shuts_down: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
+        #: By program: the machines on which it is active now.
+        self.active: dict[str, list[str]] = {SCHEDULER: [], CONTROLLERS: []}
         self.admin = self._client(Process(self.network, "", _credential("admin", pki.ROLE_ADMIN).certificate))
 
     @property
@@ -141,17 +148,50 @@ class SimCluster:
             self.replicas.network.drop_messages(machine, other)
             self.replicas.network.drop_messages(other, machine)
 
+    def break_port(self, machine: str) -> None:
+        """Large messages neither reach the machine nor leave it, as with a wrong MTU."""
+        self.trace(f"the port of {machine} drops large messages")
+        self.network.bad_ports.add(machine)
+        self.replicas.network.bad_ports.add(machine)
+
+    def lose_commits(self, machine: str) -> None:
+        """The commits of the machine's programs get lost, but the renewals of their Leases do not."""
+        self.trace(f"the commits of {machine} get lost")
+        self.network.losing_commits.add(machine)
+
+    def set_clock(self, server: str, *, seconds_ahead: float) -> None:
+        """Set the clock of an apiserver so wrong that it accepts no new calls."""
+        self.replicas.set_clock(server, seconds_ahead=seconds_ahead)
+        self.network.rejecting.add(server)
+
+    def mend(self, machine: str) -> None:
+        """Undo `break_port`, `lose_commits` and `set_clock`."""
+        self.trace(f"{machine} is mended")
+        if machine in self.network.rejecting:
+            self.replicas.set_clock(machine, seconds_ahead=0.0)
+        network = self.network
+        for sick in (
+            network.bad_ports,
+            network.losing_commits,
+            network.rejecting,
+            self.replicas.network.bad_ports,
+        ):
+            sick.discard(machine)
+
     async def power_off(self, machine: str) -> None:
         """The machine stops without a word, and keeps its disk."""
         self.cut(machine)
+        self._shuts_down.pop(machine, None)
         for program in self._programs(machine):
             await self.kill(machine, program)
         if machine in self.runtimes:
             self.runtimes[machine].lose_power()
 
     async def shut_down(self, machine: str) -> None:
-        """The machine's howbelet ends its pods in order, and then the machine stops."""
+        """The machine hands over its roles, its howbelet ends its pods in order, and then it stops."""
         self.trace(f"{machine} shuts down")
+        self._shuts_down[machine].set()
+        await asyncio.sleep(_HANDOVER_SECONDS)
         button = self._buttons[machine]
         button.pressed.set()
         await button.done.wait()
@@ -230,7 +270,7 @@ class SimCluster:
         main: Coroutine[Any, Any, None]
         if program == APISERVER:
             await self.replicas.start(machine)
-            main = self._apiserver(process, credential).run_tasks()
+            main = self._run_apiserver(self._apiserver(process, credential), machine, credential)
         else:
             main = self._run_howbelet(process) if program == HOWBELET else self._run_elected(process, program)
         process.run(main, lambda error: self.fail(f"the {program} of {machine} ended with {error!r}"))
@@ -254,6 +294,16 @@ class SimCluster:
             add(service, cast(Any, process))
         self.network.servers[name] = process
         return server
+
+    async def _run_apiserver(self, server: ApiServer, machine: str, credential: pki.Credential) -> None:
+        store = self.replicas.stores[machine]
+        clock = store.node.environment.clock
+        identity = ServerIdentity(Pki(_authority(), credential), settings=None, clock=clock)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(
+                Fitness(store, identity, clock=clock, shutdown=self._shuts_down[machine].wait).run()
+            )
+            await server.run_tasks()
 
     async def _run_howbelet(self, process: Process) -> None:
         machine = process.machine
@@ -286,9 +336,19 @@ class SimCluster:
                 f"{process.machine}.{program}",
                 timings=CONTROL_LOOP_TIMINGS,
                 nodes=loops.nodes,
+                unheard_seconds=cast(BatchingClient, client).unheard_seconds,
+                shutdown=self._shuts_down[process.machine].wait,
             )
             group.create_task(loops.watch())
-            group.create_task(election.run(loops.lead))
+            group.create_task(election.run(functools.partial(self._lead, loops, process.machine, program)))
+
+    async def _lead(self, loops: ControlLoops, machine: str, program: str) -> None:
+        self.trace(f"the {program} of {machine} is active")
+        self.active[program].append(machine)
+        try:
+            await loops.lead()
+        finally:
+            self.active[program].remove(machine)
 
     def _client(self, process: Process, cls: type[Client] = Client) -> Client:
         config = ClientConfig(self.servers, _authority().certificate, process.certificate, b"")

@@ -112,6 +112,26 @@ async def orderly_shutdowns(cluster: SimCluster, rng: random.Random) -> None:
     await asyncio.gather(*rollouts, *map(shut_down, rng.sample(cluster.machines, rng.randint(1, 2))))
 
 
+async def sick_server(cluster: SimCluster, rng: random.Random) -> None:
+    """In a rollout, the leader or the active controller manager gets a fault that it survives. The leadership
+    must leave a bad port and a wrong clock, and the Leases a bad port."""
+    name = rng.choice((cluster.store.replica_id, *cluster.active[CONTROLLERS]))
+    fault = rng.choice(("port", "commits", "clock"))
+    if fault == "port":
+        cluster.break_port(name)
+    elif fault == "commits":
+        cluster.lose_commits(name)
+    else:
+        cluster.set_clock(name, seconds_ahead=rng.choice((-3600.0, 3600.0)))
+    await asyncio.sleep(rng.uniform(0.0, 5.0))
+    await _roll_out(cluster)
+    await asyncio.sleep(20.0)
+    assert fault == "commits" or name not in cluster.replicas.ready_leaders(), f"{name} still leads"
+    for program, machines in cluster.active.items():
+        assert fault != "port" or name not in machines, f"the {program} of {name} is still active"
+    cluster.mend(name)
+
+
 SCENARIOS = (
     zone_outage,
     flapping_node,
@@ -119,6 +139,7 @@ SCENARIOS = (
     back_after_a_week,
     hanging_apiservers,
     orderly_shutdowns,
+    sick_server,
 )
 
 

@@ -250,9 +250,14 @@ async def test_an_expired_id_is_an_error_if_an_attempt_may_have_been_executed(cl
                 api.time_ms = int(client.clock.wall() * 1000) + 3_600_000
 
         api.intercept = expire
-        with pytest.raises(RequestExpiredError):
+        with pytest.raises(RequestExpiredError) as caught:
             await client.create(pod("web"))
         assert api.objects.revision == 1
+        # Daemons go on after a timeout. The next write has a good id, even if its answer is lost too.
+        assert isinstance(caught.value, TimeoutExpiredError)
+        api.lost_answers = 1
+        await client.create(pod("db"))
+        assert api.objects.revision == 2
 
 
 @BOTH
