@@ -378,7 +378,8 @@ async def test_an_outdated_view_of_the_nodes_replaces_no_holder():
 
 @virtual
 async def test_a_holder_whose_commits_are_not_heard_makes_way():
-    api, stuck_since = FakeApi(), []
+    api = FakeApi()
+    stuck_since: list[float] = []
     first, second = await holder_and_standby(
         api, unheard_seconds=lambda: now() - stuck_since[0] if stuck_since else 0.0
     )
