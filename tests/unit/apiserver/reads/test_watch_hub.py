@@ -160,7 +160,7 @@ async def test_bookmarks_come_when_nothing_happens(world):
 @watching
 async def test_a_watch_that_requires_a_leader_outlasts_an_election_but_not_isolation(world):
     store, leadership = world.cluster.store, world.cluster.store.leadership()
-    plain, strict = world.open(), world.open(require_leader=True, min_bookmark_seconds=60)
+    strict = world.open(require_leader=True, min_bookmark_seconds=60)
     store.set_leadership(leadership._replace(leader_id=""))
     await asyncio.sleep(0.9)
     store.set_leadership(leadership)
@@ -168,7 +168,19 @@ async def test_a_watch_that_requires_a_leader_outlasts_an_election_but_not_isola
     assert not strict.task.done()
     store.set_leadership(leadership._replace(leader_id=""))
     await asyncio.sleep(3.1)
-    assert (plain.error, type(strict.error)) == (None, UnavailableError)
+    assert isinstance(strict.error, UnavailableError)
+
+
+@watching
+async def test_a_replica_without_a_leader_serves_other_watches_for_a_while_and_then_sends_them_on(world):
+    store = world.cluster.store
+    store.set_leadership(store.leadership()._replace(leader_id=""))
+    await asyncio.sleep(10.5)
+    plain = world.open(min_bookmark_seconds=60)
+    await asyncio.sleep(2)
+    assert (len(plain.responses), plain.error) == (1, None)
+    await asyncio.sleep(1)
+    assert isinstance(plain.error, UnavailableError)
 
 
 @watching
