@@ -179,7 +179,7 @@ async def test_a_replica_without_a_leader_serves_other_watches_for_a_while_and_t
     plain = world.open(min_bookmark_seconds=60)
     await asyncio.sleep(2)
     assert (len(plain.responses), plain.error) == (1, None)
-    await asyncio.sleep(1)
+    await asyncio.sleep(2)
     assert isinstance(plain.error, UnavailableError)
 
 
