@@ -15,6 +15,10 @@ if TYPE_CHECKING:
 
     from google.protobuf.timestamp_pb2 import Timestamp
 
+#: How many seconds a machine's clock may differ from a server's. New certificates are backdated by twice as
+#: much, so any two machines accept each other's at once. A larger difference is a fault.
+MAX_CLOCK_DIFFERENCE = 300.0
+
 
 class Clock(Protocol):
     """A source of time."""

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from h9s.clock import Clock, SystemClock
+from h9s.clock import MAX_CLOCK_DIFFERENCE, Clock, SystemClock
 from h9s.errors import InvalidError, UsageError, usage_error_from_os
 from h9s.files.durable import ORDINARY, replacing, write_private
 from h9s.server_names import APISERVER_NAME as APISERVER_NAME
@@ -48,10 +48,7 @@ _GATEWAY_HOSTS = (
 )
 
 #: The validity of a certificate begins this long before it is created, because clocks differ.
-BACKDATE_SECONDS = 600.0
-#: If each clock differs from one server's by at most this many seconds, any two machines accept each other's
-#: new certificates at once. A larger difference is a fault.
-MAX_CLOCK_DIFFERENCE = BACKDATE_SECONDS / 2
+BACKDATE_SECONDS = 2 * MAX_CLOCK_DIFFERENCE
 DAY_SECONDS = 86_400
 _SYSTEM_CLOCK = SystemClock()
 #: Marks the certificates that answer CertificateSigningRequests.

@@ -290,6 +290,7 @@ class ClusterStatusResponse(_message.Message):
     RECENT_FIELD_NUMBER: _builtins.int
     LOOKS_FOR_SUCCESSOR_FIELD_NUMBER: _builtins.int
     PROCESS_HUNG_FIELD_NUMBER: _builtins.int
+    LEADERLESS_SECONDS_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     replica_id: _builtins.str
     role: _builtins.str
@@ -313,6 +314,8 @@ class ClusterStatusResponse(_message.Message):
     """The replica's clock, in milliseconds since 1970."""
     looks_for_successor: _builtins.bool
     """It has just started, and still asks other machines whether a restored cluster has replaced its own."""
+    leaderless_seconds: _builtins.int
+    """For how long it has known no leader, since its start at the most; 0 while it knows one. Unset up to 0.4.0."""
     @_builtins.property
     def replicas(self) -> _containers.RepeatedCompositeFieldContainer[Global___Replica]:
         """Every member, this one included."""
@@ -354,12 +357,15 @@ class ClusterStatusResponse(_message.Message):
         recent: Global___RecentActivity | None = ...,
         looks_for_successor: _builtins.bool = ...,
         process_hung: _meta_pb2.Condition | None = ...,
+        leaderless_seconds: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["process_hung", b"process_hung", "recent", b"recent", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_leaderless_seconds", b"_leaderless_seconds", "leaderless_seconds", b"leaderless_seconds", "process_hung", b"process_hung", "recent", b"recent", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "cluster_id", b"cluster_id", "commit_index", b"commit_index", "compact_revision", b"compact_revision", "feature_level", b"feature_level", "journal_bytes", b"journal_bytes", "last_log_index", b"last_log_index", "leader_id", b"leader_id", "looks_for_successor", b"looks_for_successor", "objects", b"objects", "process_hung", b"process_hung", "recent", b"recent", "replica_id", b"replica_id", "replicas", b"replicas", "revision", b"revision", "role", b"role", "state_hash", b"state_hash", "term", b"term", "usage", b"usage", "version", b"version", "wall_time_ms", b"wall_time_ms", "watchers", b"watchers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leaderless_seconds", b"_leaderless_seconds", "applied_index", b"applied_index", "cluster_id", b"cluster_id", "commit_index", b"commit_index", "compact_revision", b"compact_revision", "feature_level", b"feature_level", "journal_bytes", b"journal_bytes", "last_log_index", b"last_log_index", "leader_id", b"leader_id", "leaderless_seconds", b"leaderless_seconds", "looks_for_successor", b"looks_for_successor", "objects", b"objects", "process_hung", b"process_hung", "recent", b"recent", "replica_id", b"replica_id", "replicas", b"replicas", "revision", b"revision", "role", b"role", "state_hash", b"state_hash", "term", b"term", "usage", b"usage", "version", b"version", "wall_time_ms", b"wall_time_ms", "watchers", b"watchers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__leaderless_seconds: _TypeAlias = _typing.Literal["leaderless_seconds"]  # noqa: Y015
+    _WhichOneofArgType__leaderless_seconds: _TypeAlias = _typing.Literal["_leaderless_seconds", b"_leaderless_seconds"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__leaderless_seconds) -> _WhichOneofReturnType__leaderless_seconds | None: ...
 
 Global___ClusterStatusResponse: _TypeAlias = ClusterStatusResponse  # noqa: Y015
 

@@ -17,11 +17,10 @@ from h9s._pb.core_pb2 import Node
 from h9s.api.cluster import components
 from h9s.apiserver.auth.server_certificate import ServerIdentity
 from h9s.apiserver.stored_objects import find
-from h9s.clock import Clock
+from h9s.clock import MAX_CLOCK_DIFFERENCE, Clock
 from h9s.concurrency.periods import until_next
 from h9s.concurrency.time_limit import is_set_within
 from h9s.monitoring.certificates import CertificateInfo
-from h9s.pki import MAX_CLOCK_DIFFERENCE
 from h9s.raft.replicated_store import ReplicatedStore
 from h9s.syntax.caches import bounded_cache
 

@@ -19,7 +19,7 @@ from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.backups import backups
 from h9s.api.backups.backups import LEASE
-from h9s.api.nodes.heartbeats import give_up_time
+from h9s.api.nodes.heartbeats import lost_for_good_time
 from h9s.api.revisions import REVISION_GAP
 from h9s.api.volumes import storage
 from h9s.api.volumes.last_copies import ready_names
@@ -180,7 +180,7 @@ class Coordinator:
         nodes = (await client.list(Node)).items
         # These nodes are ready, or have not been away for long enough to give up their data.
         expected = ready_names(nodes) | {
-            node.metadata.name for node in nodes if client.clock.wall() < give_up_time(node)
+            node.metadata.name for node in nodes if client.clock.wall() < lost_for_good_time(node, nodes)
         }
         volumes = {each.metadata.name: each for each in (await client.list(PersistentVolume)).items}
         for claim in (await client.list(PersistentVolumeClaim)).items:

@@ -6,16 +6,19 @@ objects. A *list* holds the objects of one `Query`. A rule raises UnreadError if
 
 from __future__ import annotations
 
+import logging
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from h9s._pb.config_pb2 import ConfigMap, Secret
-from h9s._pb.core_pb2 import Pod
+from h9s._pb.core_pb2 import Node, Pod
 from h9s.api.kinds import ApiObject, is_too_new, kind_of
 from h9s.api.labels import MAX_REQUIREMENTS
+from h9s.api.volumes.last_copies import ready_names
 from h9s.client.cluster.replicas import ask_replicas
+from h9s.clock import MAX_CLOCK_DIFFERENCE
 from h9s.concurrency.bounded import gather_bounded
 from h9s.diagnosis.rules import diagnose, surveyed
 from h9s.diagnosis.servers import RECENT_SECONDS, of_servers
@@ -25,6 +28,8 @@ from h9s.errors import DamagedError, ForbiddenError, H9sError, InvalidError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
+
+logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 S = TypeVar("S")
@@ -65,6 +70,8 @@ class Reader:
         self._kept = kept
         self._client, self._revision, self._run = client, revision, run
         self._snapshot = Snapshot(now or client.clock.wall(), asks_scheduler=asks_scheduler)
+        #: Whether the time is that of this machine's clock, and has not been compared with a server's.
+        self._has_own_time = not now and not revision
         #: The lists that are forbidden or damaged. Verdicts do without them.
         self.refusals: dict[Query, H9sError] = {}
         # This becomes False once the user has been refused the status of the servers.
@@ -180,6 +187,8 @@ class Reader:
                 metadata_only=query.cls in (Secret, ConfigMap) and not query.fields,
             )
             objects = listing.items
+            if query.cls is Node and len(ready_names(listing.items)) < len(objects):
+                await self._check_time()
             if self._kept is not None:
                 self._kept[query] = objects
         except (ForbiddenError, DamagedError) as error:
@@ -190,6 +199,20 @@ class Reader:
                 raise
         self._snapshot.lists[query] = query not in self.refusals
         return objects
+
+    async def _check_time(self) -> None:
+        """Go by a server's clock if this machine's is far ahead. Otherwise a node that has just left would
+        seem to be gone for good, and the advice would be to give up its data."""
+        if not self._has_own_time:
+            return
+        self._has_own_time = False
+        try:
+            status = await self._client.cluster_status(timeout=_ANSWER_SECONDS)
+        except H9sError as error:
+            logger.debug("cannot compare the clocks: %s", error.message)
+            return
+        if 0 < status.wall_time_ms / 1000 < self._client.clock.wall() - MAX_CLOCK_DIFFERENCE:
+            self._snapshot.advance(status.wall_time_ms / 1000)
 
     def _add(self, objects: Iterable[ApiObject]) -> None:
         """Add objects to the snapshot. An object stays as it was first read, so that all verdicts agree about

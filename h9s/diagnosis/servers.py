@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from h9s._pb.cluster_pb2 import ClusterStatusResponse, LatencySample, Replica
+from h9s.api.nodes.heartbeats import GIVE_UP_SECONDS
+from h9s.diagnosis.clocks import of_wrong_clock, wrong_clocks
 from h9s.diagnosis.hangs import of_hangs
 from h9s.diagnosis.verdict import Subject, Verdict
 
@@ -18,7 +20,7 @@ _PAUSE_SECONDS = 0.5
 _STALL_SECONDS = 2.0
 #: A lack of CPU makes many short pauses, but not one of this length.
 _HANG_SECONDS = 15.0
-LOST_FOR_GOOD = "if a majority of the servers is permanently lost, see docs/operating/recovery.md"
+_LOST_FOR_GOOD = "if a majority of the servers is permanently lost, see docs/operating/recovery.md"
 _READY = Verdict("ok", "Ready")
 
 
@@ -28,10 +30,14 @@ def best_informed(answers: Iterable[ClusterStatusResponse]) -> ClusterStatusResp
 
 
 def of_servers(
-    answers: Collection[ClusterStatusResponse], *, is_connected: Callable[[str], bool] = lambda address: False
+    answers: Collection[ClusterStatusResponse],
+    *,
+    is_connected: Callable[[str], bool] = lambda address: False,
+    clocks: Mapping[str, float] | None = None,
 ) -> dict[Subject, Verdict]:
     """Return the verdict on each member, given the answers of those that could be reached. `is_connected`
-    says whether the process at an API address has accepted a connection."""
+    says whether the process at an API address has accepted a connection. `clocks` has, by API address, how
+    many seconds the wrong clock of a server that has not answered is ahead."""
     if not answers:
         return {}
     newest = best_informed(answers)
@@ -39,12 +45,22 @@ def of_servers(
     # A member is silent if it has not answered, and the best informed server does not see it work either.
     silent = {each.id for each in newest.replicas if each.id not in by_name and not _takes_part(each, newest)}
     voters = {each.id for each in newest.replicas if each.voter}
+    wrong = {
+        each.id: clocks[each.api_address] for each in newest.replicas if clocks and each.api_address in clocks
+    }
+    wrong |= wrong_clocks(newest)
     verdicts = {}
+    # A server with a wrong clock is not lost. With it, the others may be a majority again.
+    way_out = "" if wrong else _way_out(answers)
     for member in sorted(newest.replicas, key=lambda each: each.id):
         name = member.id
-        if name in silent:
+        if name in wrong:
+            verdicts[name] = of_wrong_clock(name, wrong[name])
+        elif name in silent:
             hangs = is_connected(member.api_address)
-            verdicts[name] = _of_silent(name, hangs=hangs, left=len(voters - silent), voters=len(voters))
+            verdicts[name] = _of_silent(
+                name, hangs=hangs, left=len(voters - silent), voters=len(voters), way_out=way_out
+            )
         else:
             verdicts[name] = _of_answer(by_name[name]) if name in by_name else _READY
     return {Subject(SERVER, "", name): verdict for name, verdict in verdicts.items()}
@@ -80,7 +96,7 @@ def _takes_part(member: Replica, witness: ClusterStatusResponse) -> bool:
     return member.connected and (member.caught_up if witness.role == "leader" else bool(witness.leader_id))
 
 
-def _of_silent(name: str, *, hangs: bool, left: int, voters: int) -> Verdict:
+def _of_silent(name: str, *, hangs: bool, left: int, voters: int, way_out: str) -> Verdict:
     """Return the verdict on a server that does not answer. `left` is the number of voters that still work."""
     if hangs:
         label, cause = (
@@ -97,7 +113,17 @@ def _of_silent(name: str, *, hangs: bool, left: int, voters: int) -> Verdict:
         return Verdict("warning", label, cause, step)
     cause += f". With {left} of {voters} servers, nothing can be changed, but pods keep running"
     # A server that hangs is not lost, and a recovery would give up its data.
-    return Verdict("error", "No majority", cause, step if hangs else f"{step}; {LOST_FOR_GOOD}")
+    return Verdict("error", "No majority", cause, step if hangs or not way_out else f"{step}; {way_out}")
+
+
+def _way_out(answers: Iterable[ClusterStatusResponse]) -> str:
+    """Return how to go on without a majority. A recovery can lose data, and servers may only be booting or
+    disconnected, so it is not advised until they have had their time to return."""
+    # Servers of the previous release do not tell for how long they have had no leader.
+    waited = [each.leaderless_seconds for each in answers if each.HasField("leaderless_seconds")]
+    if max(waited, default=GIVE_UP_SECONDS) >= GIVE_UP_SECONDS:
+        return _LOST_FOR_GOOD
+    return f"after {GIVE_UP_SECONDS // 60} minutes without a majority, this shows how to continue without it"
 
 
 def _pauses(samples: Iterable[LatencySample]) -> str:

@@ -93,16 +93,24 @@ def infos(pem: bytes) -> list[CertificateInfo]:
     return [CertificateInfo.of(one) for one in split(pem)]
 
 
-def problem_of(credential: Credential, authorities_pem: bytes, *, now: float) -> str:
-    """Return why peers that trust these CAs reject this certificate and key; "" if they accept it."""
+def lasting_problem_of(credential: Credential, authorities_pem: bytes) -> str:
+    """Return why peers that trust these CAs reject this certificate and key, whatever the time is, or ""."""
     try:
         if not is_pair(credential.certificate, credential.key):
             return "its private key belongs to another certificate"
-        info = CertificateInfo.of(credential.certificate)
+        CertificateInfo.of(credential.certificate)
         if not is_signed_by(credential.certificate, split(authorities_pem)):
             return "it is not signed by a trusted certificate authority"
     except InvalidError as error:
         return error.message
+    return ""
+
+
+def problem_of(credential: Credential, authorities_pem: bytes, *, now: float) -> str:
+    """Return why peers that trust these CAs reject this certificate and key; "" if they accept it."""
+    if problem := lasting_problem_of(credential, authorities_pem):
+        return problem
+    info = CertificateInfo.of(credential.certificate)
     if now >= info.not_after:
         return f"it ended on {date_of(info.not_after)}"
     if now < info.not_before:

@@ -30,6 +30,7 @@ def status_of(
         state_hash=machine.history_hash,
         usage=usage,
         feature_level=machine.feature_level,
+        leaderless_seconds=int(node.failovers.leaderless_seconds),
         replicas=members_of(node),
     )
 

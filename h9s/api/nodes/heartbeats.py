@@ -7,7 +7,9 @@ as the condition says that the howbelet is ready, the node has just sent a heart
 
 from __future__ import annotations
 
+import math
 import uuid
+from collections.abc import Iterable
 
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Node
@@ -21,6 +23,13 @@ PERIOD_SECONDS, _LEASE_SECONDS = 10, 40
 #: A machine may only be restarting. So users are not advised to give up the data on a node before it has been
 #: away for this long.
 GIVE_UP_SECONDS = 600
+#: The reasons of the condition Ready with which a node is not ready although its machine answers.
+_MACHINE_IS_UP = (
+    components.HOWBELET_STOPPED,
+    components.HOWBELET_UNRESPONSIVE,
+    components.RUNTIME_UNAVAILABLE,
+    components.BAD_NETWORK,
+)
 #: The leader and the howbelet keep these conditions, so they always show the last heartbeat. Any other
 #: condition keeps the time that its writer has given it.
 _OWN_CONDITIONS = (
@@ -51,6 +60,20 @@ def give_up_time(node: Node) -> int:
     ready = conditions.get(node.status.conditions, components.READY)
     since = ready.last_transition_time if ready else node.metadata.creation_timestamp
     return since.seconds + GIVE_UP_SECONDS
+
+
+def lost_for_good_time(node: Node, nodes: Iterable[Node]) -> float:
+    """Return the time from which a node that is not ready may be lost for good, in seconds since 1970.
+    `nodes` are all nodes.
+
+    That is never while its machine answers. And the time in which the whole cluster was off does not count,
+    because one machine boots last.
+    """
+    ready = conditions.get(node.status.conditions, components.READY)
+    if ready is not None and ready.reason in _MACHINE_IS_UP:
+        return math.inf
+    witnesses = [each for each in nodes if conditions.is_true(each.status.conditions, components.READY)]
+    return max(give_up_time(node), min(map(give_up_time, witnesses), default=0))
 
 
 def show_heartbeats(node: Node, now: float) -> None:

@@ -34,6 +34,9 @@ from h9s.errors import (
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
+#: How long to look for the reason why no server answers.
+_REASON_SECONDS = 1.0
+
 _Found: TypeAlias = list[tuple[Subject, Verdict]]
 #: The most crashes whose logs are read. Further crashes are listed without their last lines.
 _MOST_LOGS = 20
@@ -170,6 +173,9 @@ async def _everything(client: Client, session: Session, all_namespaces: bool) ->
 async def _servers(client: Client, names: Sequence[str]) -> _Found:
     found = {subject.name: (subject, verdict) for subject, verdict in await Reader(client).servers()}
     if not found:
+        # If this machine rejects all certificates, as with a wrong clock, this says so at once.
+        with suppress(TimeoutExpiredError):
+            await client.cluster_status(timeout=_REASON_SECONDS)
         raise UnavailableError("no server answers")
     for name in names:
         if name not in found:

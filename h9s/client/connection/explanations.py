@@ -18,6 +18,11 @@ def explain(error: H9sError, servers: tuple[str, ...], certificate: bytes, *, no
         has_ended = error.fault == Fault.CERTIFICATE_EXPIRED
         clock = f" (this machine's clock says {date_of(now)})" if has_ended else ""
         return f"{error.message}{clock}. {_renewal_advice(certificate)}"
+    if error.fault in (Fault.CERTIFICATE_EXPIRED, Fault.CERTIFICATE_NOT_YET_VALID):
+        return (
+            f"{error.message}. If it is not {date_of(now)} now, set this machine's clock, for example with "
+            "`timedatectl set-ntp true`"
+        )
     if error.fault == Fault.OTHER_AUTHORITY:
         return (
             f"the servers at {', '.join(servers)} do not belong to the cluster in this configuration: their "

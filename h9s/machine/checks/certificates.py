@@ -8,9 +8,17 @@ from pathlib import Path
 
 from h9s.apiserver.settings import PkiSettings
 from h9s.config import ClientConfig
+from h9s.diagnosis.clocks import SET_THE_CLOCK
 from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.errors import H9sError
-from h9s.monitoring.certificates import CertificateInfo, date_of, infos, problem_of
+from h9s.monitoring.certificates import (
+    CertificateInfo,
+    date_of,
+    has_ended,
+    infos,
+    lasting_problem_of,
+    problem_of,
+)
 from h9s.pki import Credential, read_pem
 
 #: Certificates are renewed much earlier than this before they expire. With less time left, renewal has
@@ -19,9 +27,10 @@ _SOON_SECONDS = 30 * 86_400
 _NEW_WORKER = (
     "remove {identity} and run `h9s agent` again with a token: the machine then gets a new certificate"
 )
-_NEW_SERVER = (
-    "run `systemctl restart h9s`, which replaces expired certificates; if that does not help, "
-    "run `h9s uninstall`, then `h9s server --join ADDRESS`"
+_EXPIRED_SERVER = "run `systemctl restart h9s`, which replaces expired certificates"
+_BROKEN_SERVER = (
+    "restore this file from a backup. Otherwise move this machine's volumes away, because `h9s uninstall` "
+    "deletes them, run that, and then `h9s server --join ADDRESS`"
 )
 
 
@@ -53,8 +62,8 @@ def certificate_findings(
     held: HeldCertificate, *, now: float, identity: Path, is_server: bool
 ) -> Iterator[Verdict]:
     """Judge one certificate. `identity` is the file that makes this machine a member of its cluster."""
-    remedy = _NEW_SERVER if is_server else _NEW_WORKER.format(identity=identity)
     if reason := problem_of(held.credential, held.authorities, now=now):
+        remedy = _remedy(held, now=now, identity=identity, is_server=is_server)
         yield fault(f"other machines reject the certificate in {held.source}: {reason}", remedy)
         return
     end = CertificateInfo.of(held.credential.certificate).not_after
@@ -64,6 +73,18 @@ def certificate_findings(
             "start h9s while a server is reachable, and it renews its certificates automatically (for an "
             "administrator's certificate, run `howbectl cluster renew-certificate`)",
         )
+
+
+def _remedy(held: HeldCertificate, *, now: float, identity: Path, is_server: bool) -> str:
+    """Return what mends a certificate that is rejected. If only its time is wrong, the clock may be, and
+    nothing must be given up for that."""
+    new_worker = _NEW_WORKER.format(identity=identity)
+    if lasting_problem_of(held.credential, held.authorities):
+        return _BROKEN_SERVER if is_server else new_worker
+    step = f"set this machine's clock if it is not {date_of(now)} now ({SET_THE_CLOCK})"
+    if has_ended(held.credential.certificate, now=now):
+        step += f"; if the clock is right, {_EXPIRED_SERVER if is_server else new_worker}"
+    return step
 
 
 def authority_findings(authorities: bytes, *, now: float) -> Iterator[Verdict]:

@@ -5,10 +5,11 @@ from __future__ import annotations
 import ctypes
 from collections.abc import Iterator
 
+from h9s.clock import MAX_CLOCK_DIFFERENCE
+from h9s.diagnosis.clocks import offset_words
 from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.machine.checks.finding import refuse
 from h9s.machine.identity import Role
-from h9s.pki import MAX_CLOCK_DIFFERENCE
 
 #: A larger difference, in seconds, gets a warning, because it distorts the times in the history and in
 #: `howbectl`. Clocks that are synchronized by NTP differ by far less.
@@ -23,23 +24,14 @@ def clock_findings(ahead: float, *, server: str) -> Iterator[Verdict]:
     seconds."""
     if abs(ahead) <= _NOTABLE_DIFFERENCE:
         return
-    direction = "ahead of" if ahead > 0 else "behind"
     yield (warning if abs(ahead) <= MAX_CLOCK_DIFFERENCE else fault)(
-        f"this machine's clock is {_duration(abs(ahead))} {direction} that of {server}", _REMEDY
+        f"this machine's clock is {offset_words(ahead)} that of {server}", _REMEDY
     )
 
 
 def refuse_wrong_clock(ahead: float, *, role: Role) -> None:
     """Raise RefusedError if this machine's clock differs too much from that of the cluster that it joins."""
     refuse(clock_findings(ahead, server="the cluster"), role=role)
-
-
-def _duration(seconds: float) -> str:
-    if seconds < 120:
-        return f"{seconds:.0f} s"
-    if seconds < 7200:
-        return f"{seconds / 60:.0f} min"
-    return f"{seconds / 3600:.0f} h"
 
 
 class _Timex(ctypes.Structure):

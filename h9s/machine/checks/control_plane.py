@@ -6,13 +6,14 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from h9s.api.cluster.releases import version_order
 from h9s.client.cluster.cluster_view import ClusterView
-from h9s.diagnosis.servers import LOST_FOR_GOOD, of_servers
+from h9s.diagnosis.clocks import WRONG_CLOCK, wrong_clocks
+from h9s.diagnosis.servers import of_servers
 from h9s.diagnosis.upgrades import how_to_catch_up
 from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.machine.checks.clocks import clock_findings
 from h9s.machine.checks.connections import REFUSED, SILENT
 from h9s.machine.checks.finding import elsewhere
-from h9s.machine.server_calls import ServerAnswer
+from h9s.machine.server_calls import ServerAnswer, cluster_view
 
 
 def connection_finding(error: str, *, port: str, tls: str) -> Verdict:
@@ -38,15 +39,16 @@ def server_findings(
     *,
     failed_here: str = "",
     connected: Collection[str] = (),
+    clocks: Mapping[str, float] | None = None,
 ) -> Iterator[Verdict]:
     """Yield what `howbectl why servers` says, followed by what only this machine can tell.
 
     `connections` says, by address, why a server has not answered this machine. `failed_here` is this
     machine's replica, if it is down. `connected` are the addresses at which an apiserver has accepted a
-    connection.
+    connection. `clocks` is as for `of_servers`.
     """
     answers = [answer for answer in view.answers.values() if answer is not None]
-    verdicts = of_servers(answers, is_connected=lambda address: address in connected)
+    verdicts = of_servers(answers, is_connected=lambda address: address in connected, clocks=clocks)
     for subject, verdict in verdicts.items():
         if verdict.is_unwell:
             # `elsewhere` makes every verdict a warning. A problem of the servers keeps its own level.
@@ -57,16 +59,18 @@ def server_findings(
     if view.leader is None and all(each.level != "error" for each in verdicts.values()):
         yield fault(
             "this machine cannot reach a leader",
-            f"start the servers that are not responding; {LOST_FOR_GOOD}",
+            "start the servers that are not responding, and run `h9s doctor` on a server",
         )
     elif view.is_healthy and view.size == 2:
         yield warning(
             "with two servers, losing either one blocks all changes to the cluster",
             "add a third server: see `h9s join-command`",
         )
+    # A wrong clock explains why a server does not answer.
+    explained = {subject.name for subject, verdict in verdicts.items() if verdict.label == WRONG_CLOCK}
     for address, found in connections.items():
         # The view omits the old address of a server that answers at a new one. Such an address is no problem.
-        if address in view.answers:
+        if address in view.answers and view.members.get(address) not in explained:
             yield found._replace(
                 cause=f"at {address} ({view.members.get(address, 'a server')}), {found.cause}"
             )
@@ -81,7 +85,8 @@ def replication_findings(view: ClusterView, replica_id: str) -> Iterator[Verdict
     if own is None:
         yield fault(
             f"the cluster has no replica {replica_id} any more",
-            "run `h9s uninstall`, then `h9s server --join ADDRESS` to add this machine again",
+            "to add this machine again, move its volumes away, because `h9s uninstall` deletes them, run "
+            "that, and then `h9s server --join ADDRESS`",
         )
     elif own.HasField("caught_up") and not own.caught_up:
         yield warning(
@@ -123,8 +128,15 @@ def version_findings(*, installed: str, running: str, answers: Sequence[ServerAn
 
 def all_clock_findings(answers: Sequence[ServerAnswer], *, is_synchronized: bool) -> Iterator[Verdict]:
     """Check that this machine's clock agrees with those of the servers, and is synchronized."""
+    # If a server's own clock is the wrong one, `server_findings` says so.
+    leader = cluster_view(answers).leader
+    wrong = wrong_clocks(leader) if leader is not None else {}
     for answer in answers:
-        if answer.clock_ahead is not None:
+        if (
+            answer.status is not None
+            and answer.clock_ahead is not None
+            and answer.status.replica_id not in wrong
+        ):
             yield from clock_findings(answer.clock_ahead, server=answer.address)
     if not is_synchronized:
         yield warning(

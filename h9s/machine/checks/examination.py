@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Awaitable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from h9s import __version__
 from h9s._pb import core_pb2
@@ -58,6 +58,7 @@ from h9s.machine.checks.preflight import ingress_findings
 from h9s.machine.checks.python import check_python
 from h9s.machine.checks.replica_data import read_replica_data, replica_data_findings
 from h9s.machine.checks.supervised import hang_findings, last_lines, read_log, restarting, supervised_findings
+from h9s.machine.checks.wrong_clocks import own_clock_fault, read_clocks
 from h9s.machine.launchers import own_version
 from h9s.machine.pace import slowness
 from h9s.machine.server_calls import (
@@ -93,6 +94,8 @@ class Reached:
     hangs_here: bool = False
     #: The API addresses of the servers whose processes have accepted a connection.
     connected: Collection[str] = ()
+    #: By API address: how many seconds the wrong clock of a server that does not answer is ahead.
+    clocks: Mapping[str, float] = field(default_factory=dict)
 
 
 async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
@@ -105,6 +108,13 @@ async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
         return [Check("drill", "", (cut,))]
     timeout = ANSWER_SECONDS * slowness()
     reached = await _reach(files, files.client, clock, timeout) if files.client else Reached([], {}, [])
+    if files.client and (
+        wrong := own_clock_fault(
+            reached.answers, reached.clocks, authorities=files.client.ca, now=clock.wall()
+        )
+    ):
+        # The other checks would blame the certificates and the servers.
+        return [Check("clock", "", (wrong,))]
     checks = await asyncio.gather(
         _identity(files, clock),
         _address(files),
@@ -370,7 +380,9 @@ def _server_findings(files: MachineFiles, reached: Reached) -> Iterator[Verdict]
     stopped, name = (own.api_address, own.replica_id) if own and _is_down_here(files, reached) else ("", "")
     silent = {address: why for address, why in reached.silent.items() if address != stopped}
     view = cluster_view(reached.answers)
-    yield from control_plane.server_findings(view, silent, failed_here=name, connected=reached.connected)
+    yield from control_plane.server_findings(
+        view, silent, failed_here=name, connected=reached.connected, clocks=reached.clocks
+    )
 
 
 async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeout: float) -> Reached:
@@ -400,7 +412,17 @@ async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeou
         answer.address == own and answer.has_timed_out and api.result == OPEN
         for answer, api in zip(answers, apis, strict=True)
     )
-    return Reached(answers, silent, [port for port in ports if port.host in live], hangs_here, connected)
+    # A server that rejects all certificates still accepts connections.
+    listening = [answer for answer, api in zip(answers, apis, strict=True) if api.result == OPEN]
+    clocks = await read_clocks(
+        listening,
+        gateway_port=files.settings.ports.gateway,
+        authorities=config.ca,
+        clock=clock,
+        timeout=timeout,
+    )
+    live_ports = [port for port in ports if port.host in live]
+    return Reached(answers, silent, live_ports, hangs_here, connected, clocks)
 
 
 async def _tls_error(api: PortAnswer, config: ClientConfig, timeout: float) -> str:

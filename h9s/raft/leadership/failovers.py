@@ -18,6 +18,7 @@ class FailoverLog:
     def __init__(self, *, replica_id: str, clock: Clock, settings: RaftSettings) -> None:
         self._replica_id = replica_id
         self._clock = clock
+        self._started_at = clock.monotonic()
         #: A leader that was not heard for longer counts as lost by silence. This is longer than the pause
         #: between two heartbeats, and shorter than any election timeout.
         self._silence = settings.election_timeout_min / 2
@@ -29,6 +30,13 @@ class FailoverLog:
         self._is_still_leader = False
         #: Since when that leader is missing, in monotonic seconds, and why.
         self._loss: tuple[float, Failover.Cause.ValueType] | None = None
+
+    @property
+    def leaderless_seconds(self) -> float:
+        """For how long this replica has known no leader, since its start at the most."""
+        if self._is_still_leader:
+            return 0.0
+        return self._clock.monotonic() - (self._loss[0] if self._loss else self._started_at)
 
     def connected(self, replica_id: str) -> None:
         """Record a connection to that replica. If it still leads, only the connection had been lost."""
