@@ -102,10 +102,10 @@ class Succession:
         """Raise UnavailableError if the cluster was replaced."""
         if names := self.moved():
             raise UnavailableError(
-                f"{generations.REPLACED}, which now has {', '.join(names[:5])}. Copy what you need out of "
-                "/var/lib/h9s, run `h9s uninstall --force --keep-copies`, and join the restored cluster. To "
-                "continue with the old one instead, stop h9s on the restored one's machines and restart it "
-                "here"
+                f"{generations.REPLACED}, which now has {', '.join(names[:5])}. To continue with the old "
+                "cluster, stop h9s on the restored one's machines and restart it here. If the restored one "
+                "is to stay, copy what you need out of /var/lib/h9s, run `h9s uninstall --force "
+                "--keep-copies`, which deletes this machine's local volumes, and join it"
             ).with_details(fault=Fault.SERVER_REPLACED)
 
     def admit(self, caller: pki.Identity, context: grpc.aio.ServicerContext[Any, Any]) -> None:

@@ -78,8 +78,8 @@ class StartRequest:
         identity = MachineIdentity.load(self.layout.identity)
         if identity is not None and identity.role != self.role:
             raise UsageError(
-                f"this machine is already a {identity.role} of cluster {identity.cluster_id}; run `h9s "
-                "uninstall` to reset it"
+                f"this machine is already a {identity.role} of cluster {identity.cluster_id}; `h9s "
+                "uninstall` resets it, and deletes its volumes"
             )
         return identity
 

@@ -222,7 +222,8 @@ class Uninstallation:
                     why = "no leader responds, and h9s is not running here (`systemctl start h9s` starts it)"
                 if not force:
                     raise RefusedError(
-                        f"nothing was removed: {why}. Use `h9s uninstall --force` to remove h9s anyway"
+                        f"nothing was removed: {why}. Try again when the cluster works. If it is gone for "
+                        "good, `h9s uninstall --force` removes h9s anyway"
                     ) from error
                 return f"{name} is still a member: {why}"
         return f"{name} is no longer a member"

@@ -62,6 +62,12 @@ def give_up_time(node: Node) -> int:
     return since.seconds + GIVE_UP_SECONDS
 
 
+def is_machine_up(node: Node) -> bool:
+    """Return whether the machine of a node that is not ready is known to run."""
+    ready = conditions.get(node.status.conditions, components.READY)
+    return ready is not None and ready.reason in _MACHINE_IS_UP
+
+
 def lost_for_good_time(node: Node, nodes: Iterable[Node]) -> float:
     """Return the time from which a node that is not ready may be lost for good, in seconds since 1970.
     `nodes` are all nodes.
@@ -69,8 +75,7 @@ def lost_for_good_time(node: Node, nodes: Iterable[Node]) -> float:
     That is never while its machine answers. And the time in which the whole cluster was off does not count,
     because one machine boots last.
     """
-    ready = conditions.get(node.status.conditions, components.READY)
-    if ready is not None and ready.reason in _MACHINE_IS_UP:
+    if is_machine_up(node):
         return math.inf
     witnesses = [each for each in nodes if conditions.is_true(each.status.conditions, components.READY)]
     return max(give_up_time(node), min(map(give_up_time, witnesses), default=0))

@@ -86,7 +86,7 @@ def require_new(layout: Layout) -> None:
     if identity is not None:
         raise RefusedError(
             f"this machine is already a {identity.role}. Restore on another one, or copy the state snapshot "
-            f"out of {layout.state}, run `h9s uninstall`, and restore here"
+            f"out of {layout.state}, run `h9s uninstall`, which deletes its volumes, and restore here"
         )
     if layout.server.exists():
         raise RefusedError(

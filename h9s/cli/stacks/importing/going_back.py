@@ -177,7 +177,7 @@ class WayBack:
                 if lost := next(filter(is_on_lost_node, pods), None):
                     raise CommandError(
                         f"pod {lost.metadata.name} may still be running on the lost node"
-                        f" {lost.spec.node_name}: bring that node back, or delete it"
+                        f" {lost.spec.node_name}: bring that node back, or delete it if it is lost for good"
                     )
                 if not sets and not pods:
                     return
