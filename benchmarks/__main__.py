@@ -191,7 +191,7 @@ def main(
     In a laboratory of hosts, as root: idle: what h9s and Docker take of one of three idle servers.
     machines: how soon four machines are a cluster, and its pauses at power cuts and in an upgrade.
     services: requests through services, and how quickly changes take effect. volumes: replicated volumes
-    under faults, their speed and their idle cost, mostly in guests.
+    under faults, what visitors notice, their speed and their idle cost, mostly in guests.
     """
     parent = data_dir or Path.home() / ".cache" / "h9s"
     try:

@@ -6,6 +6,7 @@ workers. The parts `share` and `writes` show h9s' decisions, and the layers belo
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import dataclass
 
 from benchmarks.report import Result
@@ -13,9 +14,11 @@ from benchmarks.volumes.costs import measure_idle, measure_pgbench, measure_spee
 from benchmarks.volumes.faults import TRIALS, measure_faults
 from benchmarks.volumes.share import measure_share
 from benchmarks.volumes.stacks import measure_stacks
+from benchmarks.volumes.visits import measure_sick_machines, measure_visits
+from cluster.lab.bare.sick_machines.shop import running_shop
 from cluster.lab.bare.volume_cluster import volume_cluster
 
-PARTS = ("idle", "speed", "writes", "pgbench", *TRIALS, "stacks", "share")
+PARTS = ("idle", "speed", "writes", "pgbench", *TRIALS, "visits", "sick", "stacks", "share")
 
 
 @dataclass(frozen=True)
@@ -46,7 +49,19 @@ async def run_volumes(settings: VolumesSettings) -> list[Result]:
     if trials := [name for name in TRIALS if name in settings.parts]:
         with volume_cluster(3, guests_are_servers=True) as cluster:
             results += await measure_faults(cluster, trials, settings.rounds)
+    if {"visits", "sick"} & set(settings.parts):
+        results += await asyncio.to_thread(_measure_shop, settings)
     if "stacks" in settings.parts:
         with volume_cluster(3, guests_are_servers=True, public=True) as cluster:
             results += await measure_stacks(cluster)
+    return results
+
+
+def _measure_shop(settings: VolumesSettings) -> list[Result]:
+    results = []
+    with volume_cluster(3, guests_are_servers=True, public=True) as cluster, running_shop(cluster) as shop:
+        if "visits" in settings.parts:
+            results += measure_visits(shop, settings.rounds)
+        if "sick" in settings.parts:
+            results += measure_sick_machines(shop)
     return results

@@ -106,9 +106,12 @@ class Hosts(ABC):
         remove_control_groups(f"{self.topology.cgroup}/{name}")
         return ran
 
-    def cut(self, name: str, direction: links.Cut = links.Cut.BOTH) -> None:
-        """Drop what a host sends, what is sent to it, or both. Its link seems to be up."""
-        links.cut(self.topology.host(name), self.switch, direction)
+    def cut(self, name: str, direction: links.Cut = links.Cut.BOTH, *, match: str = "") -> None:
+        """Drop what a host sends, what is sent to it, or both. Its link seems to be up.
+
+        With `match`, an expression of nftables, only the frames that match it are dropped.
+        """
+        links.cut(self.topology.host(name), self.switch, direction, match)
 
     def mend(self, name: str) -> None:
         """Undo `cut`."""

@@ -133,11 +133,14 @@ def disconnect_this_machine(topology: Topology) -> None:
         run_here(["ip", "link", "delete", topology.host_link])
 
 
-def cut(host: Host, switch: Machine, direction: Cut) -> None:
-    """Drop the frames of a host in one or both directions, until `mend`. Raises MachineError."""
+def cut(host: Host, switch: Machine, direction: Cut, match: str = "") -> None:
+    """Drop the frames of a host in one or both directions, until `mend`. Raises MachineError.
+
+    With `match`, an expression of nftables, only the frames that match it are dropped.
+    """
     mend(host, switch)
     chains = "\n".join(
-        f'chain {hook} {{ type filter hook {hook} device "{host.name}" priority 0; policy drop; }}'
+        f'chain {hook} {{ type filter hook {hook} device "{host.name}" priority 0; {match} drop; }}'
         for hook in _HOOKS[direction]
     )
     switch.run(["nft", "-f", "-"], text=f"table netdev cut-{host.name} {{\n{chains}\n}}\n")

@@ -29,7 +29,7 @@ _EVERYTHING = " ".join(step.name for step in _ALL)
 _SOAK = " ".join(step.name for step in SOAK)
 _VOLUMES = (
     "power-cut five-stacks drbd volume-faults volume-many volume-chaos volume-operations volume-moves"
-    " reboots smb qemu year release-upgrade"
+    " reboots smb qemu year release-upgrade sick-network sick-resources outages"
 )
 _INSTALLED = (
     "machines hosts clones upgrade debian-upgrade newer-programs firewalls addresses restore reboots year"
@@ -154,6 +154,7 @@ AREAS_OF: Mapping[str, str] = {
     "cluster/git_server.py": "sync sync-machines updates restore long-benchmarks",
     "cluster/lab": f"network benchmarks power-cut {_INSTALLED}",
     "cluster/lab/bare": f"benchmarks long-benchmarks guests {_INSTALLED} {_VOLUMES}",
+    "cluster/lab/bare/sick_machines": "sick-network sick-resources outages long-benchmarks",
     "cluster/lab/guests": f"guests {_VOLUMES}",
     "cluster/monitoring": "network",
     "cluster/registry.py": "images five-stacks updates benchmarks",

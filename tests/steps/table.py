@@ -399,6 +399,24 @@ SLOW_AREAS = (
         "volume-faults", "PostgreSQL under one fault at a time", (_volumes("faults docker_outages"),), _GUESTS
     ),
     Step(
+        "sick-network",
+        "one of three machines loses frames, has a wrong MTU, or is deaf",
+        (Tests("lab/volumes/sick_machines/test_network.py"),),
+        _GUESTS,
+    ),
+    Step(
+        "sick-resources",
+        "one of three machines lacks disk space, memory, processor time or the right time",
+        (Tests("lab/volumes/sick_machines/test_resources.py"),),
+        _GUESTS,
+    ),
+    Step(
+        "outages",
+        "what visitors notice of updates and shutdowns; power cuts during operations, and blackouts",
+        (Tests("lab/volumes/sick_machines/test_outages.py"),),
+        _GUESTS,
+    ),
+    Step(
         "five-stacks",
         "a whole installation through a power cut and a reboot of each machine",
         (_volumes("five_stacks"),),

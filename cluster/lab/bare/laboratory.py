@@ -14,7 +14,7 @@ from cluster.lab.bare.root import DISK_IMAGE, new_files
 from cluster.lab.bare.system import provide_system
 from cluster.lab.guests.guest import Guest
 from cluster.lab.guests.qemu import QemuGuest
-from cluster.lab.guests.uml import SmbGuest, UmlGuest, share_cores
+from cluster.lab.guests.uml import SmbGuest, UmlGuest, share_core_with, share_cores
 from cluster.lab.hosts import Hosts
 from cluster.lab.machines import Machine, MachineError, create_control_groups, limit_control_group
 from cluster.lab.topology import NEIGHBOUR
@@ -108,6 +108,12 @@ class BareLaboratory(Hosts):
         ran = super().stop_host(name)
         share_cores(self._machines.values())
         return ran
+
+    def share_core(self, name: str, partner: str) -> None:
+        """Let a guest that is about to go away take processor time only from `partner`, as far as this
+        machine has cores for the others. That lasts until the next host starts or stops."""
+        others = [machine for each, machine in self._machines.items() if each not in (name, partner)]
+        share_core_with(self.machine(name), self.machine(partner), others)
 
     def await_boot(self, name: str) -> None:
         """Wait until all enabled services of a host have started. Raises MachineError if one has failed."""

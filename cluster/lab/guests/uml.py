@@ -85,6 +85,19 @@ def share_cores(machines: Iterable[Machine]) -> None:
             _pin(record.pid, cores[number % len(cores)])
 
 
+def share_core_with(guest: Machine, partner: Machine, others: Iterable[Machine]) -> None:
+    """Give the cores to `partner` and `others` as if `guest` were off, and let it run on that of `partner`.
+
+    A guest that loses its power frees its core at once. One that shuts down needs a core for some more
+    seconds, which a real machine would not take from its successors.
+    """
+    share_cores([partner, *others])
+    own, partners = guest.record(), partner.record()
+    if isinstance(guest, UmlGuest) and own is not None and partners is not None:
+        with _SHARING:
+            _pin(own.pid, min(os.sched_getaffinity(partners.pid)))
+
+
 def _pin(pid: int, core: int) -> None:
     """Parents come first, since new processes inherit their core."""
     with suppress(FileNotFoundError, ProcessLookupError):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
@@ -33,9 +34,10 @@ _FIRST_NOTE = "from before the cluster"
 @dataclass(frozen=True)
 class Outage:
     """How many seconds after a machine began to go away each service confirmed writes again. `moved`: those
-    that ran on it."""
+    that ran on it. `pauses`: the longest time in which each service confirmed no write."""
 
     recovery: Mapping[Endpoint, float]
+    pauses: Mapping[Endpoint, float]
     moved: frozenset[Endpoint]
 
 
@@ -102,7 +104,26 @@ class FiveStacks:
 
     async def reboot(self, name: str) -> Outage:
         """Shut a machine down in order, and bring it back when all services answer."""
+        self._cluster.lab.share_core(name, self._least_heir(name))
         return await self._without(name, self._cluster.lab.power_off)
+
+    def services_on(self, name: str) -> set[tuple[str, str]]:
+        """Return the stack and the name of each service that runs on this machine."""
+        return {_service_of(pod) for pod in self._running() if pod.spec.node_name == name}
+
+    async def bring_back(self, name: str, services: set[tuple[str, str]]) -> None:
+        """Move services to a machine that has a copy of their volumes."""
+        others = " ".join(each for each in self._cluster.guests if each != name)
+        await self._howbectl(f"cordon {others}")
+        deletions = [
+            self._howbectl(f"delete pod -n {pod.metadata.namespace} {pod.metadata.name}")
+            for pod in self._running()
+            if _service_of(pod) in services
+        ]
+        await asyncio.gather(*deletions)
+        await self._until(lambda: "" if services <= self.services_on(name) else f"{services} on {name}")
+        await self._howbectl(f"uncordon {others}")
+        await self.await_whole()
 
     async def await_whole(self) -> None:
         """Wait until all nodes and services are ready, and every volume has two current copies."""
@@ -143,13 +164,14 @@ class FiveStacks:
 
     async def _without(self, name: str, switch_off: Callable[[str], None]) -> Outage:
         await self.await_writes()
-        there = {_service_of(pod) for pod in self._running() if pod.spec.node_name == name}
+        there = self.services_on(name)
         self._away, self._was_missed, begin = name, False, _CLOCK.monotonic()
         await asyncio.to_thread(switch_off, name)
         self.witness.leave(name)
         await self.await_writes()
         moved = frozenset(each for each in ENDPOINTS if (each.stack, each.service) in there)
-        outage = Outage({each: found.recovery(begin) for each, found in self.recorders.items()}, moved)
+        recovery = {each: recorder.recovery(begin) for each, recorder in self.recorders.items()}
+        outage = Outage(recovery, self._pauses(begin), moved)
 
         def missing() -> str:
             elsewhere = sum(pod.spec.node_name != name for pod in self._running())
@@ -166,6 +188,22 @@ class FiveStacks:
         await self.await_whole()
         self._away = ""
         return outage
+
+    def _pauses(self, begin: float) -> dict[Endpoint, float]:
+        """On average, a pause begins in the middle of the time that a client rests between two rows."""
+        return {
+            each: max(0.0, recorder.longest_pause(begin) - _interval(each) / 2)
+            for each, recorder in self.recorders.items()
+        }
+
+    def _least_heir(self, name: str) -> str:
+        """Return the other guest that would take over the fewest volumes of this one."""
+        inherited: Counter[str] = Counter()
+        for volume in self.volumes.items():
+            if volume.status.primary == name:
+                inherited.update(copy.node_name for copy in volume.status.copies)
+        others = [each for each in self._cluster.guests if each != name]
+        return min(others, key=lambda each: inherited[each])
 
     async def _check_version(self, pod: Pod) -> None:
         stack, service = _service_of(pod)
@@ -212,8 +250,12 @@ async def five_stacks(cluster: VolumeCluster) -> AsyncIterator[FiveStacks]:
             await made.deploy(registry)
             await made.move_tags(registry)
         for each, recorder in made.recorders.items():
-            scope.enter_context(recorder.recording(_DATABASE_INTERVAL if each.is_database else _WEB_INTERVAL))
+            scope.enter_context(recorder.recording(_interval(each)))
         yield made
+
+
+def _interval(endpoint: Endpoint) -> float:
+    return _DATABASE_INTERVAL if endpoint.is_database else _WEB_INTERVAL
 
 
 def _publish(registry: Registry, version: str) -> list[str]:
