@@ -50,7 +50,7 @@ def keep_together(services: Sequence[Service]) -> None:
         _note_local_ports(service)
         _warn_of_ports_on_all_nodes(service, services)
     single = [each for each in services if each.replicas == 1 and not _is_global(each)]
-    meeting = [one for one in single if any(_meet(one, other) for other in single if other is not one)]
+    meeting = [each for each in single if _meets_another(each, single)]
     if not meeting:
         _prefer_one_machine([each for each in single if _loopback_ports(each)])
         return
@@ -68,6 +68,10 @@ def keep_together(services: Sequence[Service]) -> None:
 
 
 # -- who meets whom
+
+
+def _meets_another(service: Service, services: Sequence[Service]) -> bool:
+    return any(_meet(service, other) for other in services if other is not service)
 
 
 def _meet(one: Service, other: Service) -> bool:

@@ -166,8 +166,10 @@ def _addresses(candidate: Candidate, workload: Workload, name: str, service: Mod
         each for each in (*spec.init_containers, *spec.containers) if each.name == object_name(name)
     ]
     numbers_by_address: dict[str, dict[str, None]] = {}
-    for port in (port for container in containers for port in container.ports if port.host_port):
-        numbers_by_address.setdefault(port.host_ip, {})[str(port.host_port)] = None
+    for container in containers:
+        for port in container.ports:
+            if port.host_port:
+                numbers_by_address.setdefault(port.host_ip, {})[str(port.host_port)] = None
     key = ("services", name, "ports")
     for address, numbers in numbers_by_address.items():
         ports = f"port {', '.join(numbers)}"

@@ -131,7 +131,8 @@ class DockerHost:
 @pytest.fixture
 async def host(docker_cluster, tmp_path, monkeypatch):
     if os.geteuid() != 0:
-        pytest.skip("an import needs root")
+        give_up = pytest.fail if os.environ.get("CI") == "true" else pytest.skip
+        give_up("an import needs root")
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path / "imports"))
     with closing(docker.from_env()) as engine:
         found = DockerHost(docker_cluster, tmp_path, engine)

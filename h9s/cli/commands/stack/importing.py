@@ -158,7 +158,9 @@ class _Run:
         engine, timeout = self._engine, self._wishes.timeout
         loader, way_back = ImageLoader(client, engine), self._way_back(client, custom_kinds)
         failed, commands = [], []
-        for group in (each for each in plan.groups if each.can_move):
+        for group in plan.groups:
+            if not group.can_move:
+                continue
             try:
                 await Move(client, engine, self._records, loader, way_back, group, plan.node, timeout).run()
             except CommandError as error:

@@ -98,7 +98,8 @@ def _as_pod(container: Container) -> Pod:
         metadata=ObjectMeta(name=container.name, namespace=plain_name(name), labels={STACK_LABEL: name})
     )
     mounts = pod.spec.containers.add().volume_mounts
-    for number, mount in enumerate(each for each in container.mounts if not each.volume):
+    binds = [each for each in container.mounts if not each.volume]
+    for number, mount in enumerate(binds):
         pod.spec.volumes.add(name=str(number)).host_path.path = mount.source
         mounts.add(name=str(number), read_only=not mount.is_written)
     return pod
