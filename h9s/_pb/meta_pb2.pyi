@@ -405,7 +405,10 @@ class ConditionDetails(_message.Message):
     ENDED_PODS_FIELD_NUMBER: _builtins.int
     CONTAINERS_FIELD_NUMBER: _builtins.int
     FOREIGN_CONTAINERS_FIELD_NUMBER: _builtins.int
+    OUTSIDE_PODS_FIELD_NUMBER: _builtins.int
     IS_EASING_FIELD_NUMBER: _builtins.int
+    outside_pods: _builtins.bool
+    """MemoryPressure, of a node: most of the memory is used by something other than pods."""
     is_easing: _builtins.bool
     """A pressure of a node: nothing is short any more, and the condition ends if it stays so."""
     @_builtins.property
@@ -426,11 +429,12 @@ class ConditionDetails(_message.Message):
         ended_pods: _abc.Iterable[_builtins.str] | None = ...,
         containers: _abc.Iterable[Global___ContainerImageDetails] | None = ...,
         foreign_containers: _abc.Iterable[Global___ForeignContainer] | None = ...,
+        outside_pods: _builtins.bool = ...,
         is_easing: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["containers", b"containers", "ended_pods", b"ended_pods", "foreign_containers", b"foreign_containers", "is_easing", b"is_easing"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["containers", b"containers", "ended_pods", b"ended_pods", "foreign_containers", b"foreign_containers", "is_easing", b"is_easing", "outside_pods", b"outside_pods"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

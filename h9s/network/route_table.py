@@ -14,16 +14,18 @@ class MainRoute:
 
     destination: IPv4Network
     device: str
+    #: The router that gets the packets, or None if they go directly to their destination.
+    gateway: IPv4Address | None = None
 
 
 def main_routes() -> list[MainRoute]:
     """Return all routes, the most specific ones first. Raises OSError."""
     lines = Path("/proc/thread-self/net/route").read_text(encoding="utf-8", errors="replace").splitlines()
-    # After the heading, the columns 0, 1 and 7 are the device, the destination and the mask.
-    routes = [
-        MainRoute(IPv4Network((_address(words[1]), int(words[7], 16).bit_count())), words[0])
-        for words in map(str.split, lines[1:])
-    ]
+    routes = []
+    for line in lines[1:]:
+        device, destination, gateway, _, _, _, _, mask, *_ = line.split()
+        network = IPv4Network((_address(destination), int(mask, 16).bit_count()))
+        routes.append(MainRoute(network, device, _address(gateway) if int(gateway, 16) else None))
     return sorted(routes, key=lambda route: -route.destination.prefixlen)
 
 

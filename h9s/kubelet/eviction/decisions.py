@@ -62,6 +62,18 @@ class Reading(NamedTuple):
     levels: Mapping[Signal, Level]
     is_one_disk: bool = True
     has_pods: bool = True
+    #: The memory that all pods use together, or None if that is not known.
+    pods_memory: int | None = None
+
+    @property
+    def is_memory_outside_pods(self) -> bool:
+        """Whether more memory is used outside pods than by them, and by more than what should stay
+        available."""
+        level = self.levels.get(Signal.MEMORY)
+        if level is None or self.pods_memory is None:
+            return False
+        outside = level.capacity - level.available - self.pods_memory
+        return outside > self.pods_memory + level.threshold
 
     def short(self, condition: str) -> list[Signal]:
         """Return the condition's signals that are below their thresholds."""

@@ -43,7 +43,8 @@ class Gauges:
     def read(self) -> Reading:
         """Measure, and keep the limits of the pods' cgroup in step with the machine's size. Raises
         OSError."""
-        memory = self._memory()
+        pods_memory = self._pods.memory_used() if self._pods is not None else None
+        memory = self._memory(pods_memory or 0)
         levels = {Signal.MEMORY: memory, Signal.PIDS: self._pids(memory.capacity)}
         if self._pods is not None:
             self._pods.enforce()
@@ -62,9 +63,9 @@ class Gauges:
                 or abs(node.available_bytes - images.available_bytes) < MI
                 or os.stat(folder).st_dev == self._data_dir.stat().st_dev
             )
-        return Reading(levels, is_one_disk=is_one_disk, has_pods=bool(folder))
+        return Reading(levels, is_one_disk=is_one_disk, has_pods=bool(folder), pods_memory=pods_memory)
 
-    def _memory(self) -> Level:
+    def _memory(self, pods_memory: int) -> Level:
         capacity = self._info.memory_bytes
         available = int(read_small(self._meminfo).partition(b"MemAvailable:")[2].split(None, 1)[0]) * 1024
         limit = self._machine.memory_limit()
@@ -72,7 +73,7 @@ class Gauges:
             capacity, available = limit, min(available, limit - (self._machine.memory_used() or 0))
         if self._pods is not None:
             self._pods.memory_bytes = capacity - self._policy.reserve("memory", capacity)
-            available = min(available, self._pods.memory_bytes - (self._pods.memory_used() or 0))
+            available = min(available, self._pods.memory_bytes - pods_memory)
         return self._level(Signal.MEMORY, capacity, available)
 
     def _pids(self, memory_bytes: int) -> Level:

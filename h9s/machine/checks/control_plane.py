@@ -13,6 +13,7 @@ from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.machine.checks.clocks import clock_findings
 from h9s.machine.checks.connections import REFUSED, SILENT
 from h9s.machine.checks.finding import elsewhere
+from h9s.machine.checks.own_paths import PathTrial, path_finding
 from h9s.machine.server_calls import ServerAnswer, cluster_view
 
 
@@ -40,17 +41,23 @@ def server_findings(
     failed_here: str = "",
     connected: Collection[str] = (),
     clocks: Mapping[str, float] | None = None,
+    bad_paths: Mapping[str, PathTrial] | None = None,
 ) -> Iterator[Verdict]:
     """Yield what `howbectl why servers` says, followed by what only this machine can tell.
 
     `connections` says, by address, why a server has not answered this machine. `failed_here` is this
     machine's replica, if it is down. `connected` are the addresses at which an apiserver has accepted a
-    connection. `clocks` is as for `of_servers`.
+    connection. `clocks` is as for `of_servers`. `bad_paths` are the paths that lose packets, by address.
+    They explain the silence of the server at their end.
     """
+    bad_paths = bad_paths or {}
+    behind_bad_paths = {view.members.get(address, trial.host): trial for address, trial in bad_paths.items()}
+    for name, trial in behind_bad_paths.items():
+        yield path_finding(trial, name)
     answers = [answer for answer in view.answers.values() if answer is not None]
     verdicts = of_servers(answers, is_connected=lambda address: address in connected, clocks=clocks)
     for subject, verdict in verdicts.items():
-        if verdict.is_unwell:
+        if verdict.is_unwell and (subject.name not in behind_bad_paths or verdict.level == "error"):
             # `elsewhere` makes every verdict a warning. A problem of the servers keeps its own level.
             found = elsewhere(subject, verdict)._replace(level=verdict.level)
             if subject.name == failed_here:
@@ -66,8 +73,9 @@ def server_findings(
             "with two servers, losing either one blocks all changes to the cluster",
             "add a third server: see `h9s join-command`",
         )
-    # A wrong clock explains why a server does not answer.
+    # A wrong clock or a bad path explains why a server does not answer.
     explained = {subject.name for subject, verdict in verdicts.items() if verdict.label == WRONG_CLOCK}
+    explained.update(behind_bad_paths)
     for address, found in connections.items():
         # The view omits the old address of a server that answers at a new one. Such an address is no problem.
         if address in view.answers and view.members.get(address) not in explained:

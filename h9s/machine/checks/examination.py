@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Awaitable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from h9s import __version__
 from h9s._pb import core_pb2
@@ -40,7 +40,15 @@ from h9s.machine.checks.cluster_network import (
     wireguard_findings,
 )
 from h9s.machine.checks.cluster_objects import object_checks
-from h9s.machine.checks.connections import OPEN, PortAnswer, port_findings, tls_error, try_overlay, try_port
+from h9s.machine.checks.connections import (
+    OPEN,
+    SILENT,
+    PortAnswer,
+    port_findings,
+    tls_error,
+    try_overlay,
+    try_port,
+)
 from h9s.machine.checks.differences import difference_findings
 from h9s.machine.checks.disks import disk_findings, measure_disk
 from h9s.machine.checks.drill import drill_finding
@@ -52,8 +60,10 @@ from h9s.machine.checks.foreign_containers import foreign_container_checks
 from h9s.machine.checks.kernel import kernel_findings, look_at_kernel
 from h9s.machine.checks.local_hangs import cure, find_local_hangs
 from h9s.machine.checks.machine_files import MachineFiles
+from h9s.machine.checks.memory_users import largest_outside_pods
 from h9s.machine.checks.next_kernel import next_kernel_findings
 from h9s.machine.checks.node_conditions import node_findings, old_node_findings
+from h9s.machine.checks.own_paths import PathTrial, hears_nothing, own_fault, try_path
 from h9s.machine.checks.preflight import ingress_findings
 from h9s.machine.checks.python import check_python
 from h9s.machine.checks.replica_data import read_replica_data, replica_data_findings
@@ -77,6 +87,7 @@ from h9s.programs.hangs.records import HangRecords
 
 #: The prefix of the names of the VXLAN devices that carry pod traffic between machines.
 _OVERLAY_PREFIX = "h9v-"
+_NEED_THE_NETWORK = ("ports", "replication", "gateways")
 
 
 @dataclass(frozen=True)
@@ -94,6 +105,10 @@ class Reached:
     hangs_here: bool = False
     #: The API addresses of the servers whose processes have accepted a connection.
     connected: Collection[str] = ()
+    #: The paths that lose packets, by the API address at their other end.
+    bad_paths: Mapping[str, PathTrial] = field(default_factory=dict)
+    #: The fault of this machine's own network, if that is why servers do not answer.
+    own_fault: Verdict | None = None
     #: By API address: how many seconds the wrong clock of a server that does not answer is ahead.
     clocks: Mapping[str, float] = field(default_factory=dict)
 
@@ -133,6 +148,9 @@ async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
         # This machine has lost its address. That alone makes these two checks fail, and their advice would
         # blame other machines.
         checks = [[each for each in found if each.name not in ("servers", "gateways")] for found in checks]
+    if reached.own_fault is not None:
+        # These checks need the other machines, and would blame them, their firewalls or the gateway.
+        checks = [[each for each in found if each.name not in _NEED_THE_NETWORK] for found in checks]
     errors = tuple(fault(error, "fix this file") for error in files.errors)
     return [Check("files", "all can be read", errors), *(check for found in checks for check in found)]
 
@@ -255,6 +273,7 @@ async def _cluster(files: MachineFiles, reached: Reached, clock: Clock, timeout:
     if (
         files.address
         and not is_replaced
+        and reached.own_fault is None
         and (why := separation(files, files.address, answers, now=clock.wall()))
     ):
         # A fault of the addresses replaces the other findings, because their advice for servers that do not
@@ -309,7 +328,7 @@ async def _node_and_network(
     if files.is_worker:
         node = next((one for one in nodes if one.metadata.name == name), None)
         missing = fault(f"the cluster has no node {name}", "check the howbelet's log: `journalctl -u h9s`")
-        findings = [missing] if node is None else node_findings(node, has_ingress=settings.ingress)
+        findings = [missing] if node is None else await _node_findings(node, has_ingress=settings.ingress)
         checks.append(Check("node", f"{name} has no unhealthy conditions", tuple(findings)))
         checks += foreign_container_checks(own_pods.items)
     if network is not None:
@@ -340,6 +359,12 @@ async def _node_and_network(
             )
         )
     return checks
+
+
+async def _node_findings(node: core_pb2.Node, *, has_ingress: bool) -> list[Verdict]:
+    is_outside_pods = any(each.details.outside_pods for each in node.status.conditions)
+    users = await asyncio.to_thread(largest_outside_pods) if is_outside_pods else ""
+    return list(node_findings(node, has_ingress=has_ingress, memory_users=users))
 
 
 async def _gateways(files: MachineFiles, reached: Reached, timeout: float) -> list[Check]:
@@ -375,13 +400,21 @@ def _server_findings(files: MachineFiles, reached: Reached) -> Iterator[Verdict]
     if reason := replacement(reached.answers):
         yield fault(reason, "see docs/backups/restore-a-cluster.md#if-an-old-server-starts-again")
         return
+    if reached.own_fault is not None:
+        yield reached.own_fault
+        return
     # If this machine's own apiserver is down, the check "processes" reports that. So it is left out here.
     own = files.apiserver
     stopped, name = (own.api_address, own.replica_id) if own and _is_down_here(files, reached) else ("", "")
     silent = {address: why for address, why in reached.silent.items() if address != stopped}
     view = cluster_view(reached.answers)
     yield from control_plane.server_findings(
-        view, silent, failed_here=name, connected=reached.connected, clocks=reached.clocks
+        view,
+        silent,
+        failed_here=name,
+        connected=reached.connected,
+        clocks=reached.clocks,
+        bad_paths=reached.bad_paths,
     )
 
 
@@ -399,6 +432,14 @@ async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeou
             _try_ports(files, other_hosts),
         )
         connected = {answer.address for answer in answers if client.is_connected(answer.address)}
+    # One missed answer proves nothing about a server or a firewall, so the paths are tried more closely.
+    live = {_host(answer.address) for answer in answers if answer.status is not None}
+    trials: dict[str, PathTrial] = {}
+    if any(answer.status is None for answer in answers) or any(map(_is_silent, ports)):
+        trials = await _try_paths([one for one in config.servers if _host(one) in other_hosts], clock)
+    bad_paths = {address: trial for address, trial in trials.items() if trial.is_bad}
+    live -= {trial.host for trial in bad_paths.values()}
+    ports = await asyncio.gather(*(_try_again(port, clock) for port in ports if port.host in live))
     silent = {
         answer.address: control_plane.connection_finding(
             answer.error, port=api.result, tls=await _tls_error(api, config, timeout)
@@ -407,7 +448,6 @@ async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeou
         # Leave out a server that is connected but hangs, because `server_findings` already reports it.
         if answer.status is None and not (answer.has_timed_out and answer.address in connected)
     }
-    live = {_host(answer.address) for answer in answers if answer.status is not None}
     hangs_here = any(
         answer.address == own and answer.has_timed_out and api.result == OPEN
         for answer, api in zip(answers, apis, strict=True)
@@ -421,8 +461,34 @@ async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeou
         clock=clock,
         timeout=timeout,
     )
-    live_ports = [port for port in ports if port.host in live]
-    return Reached(answers, silent, live_ports, hangs_here, connected, clocks)
+    cause = await _own_fault(files, list(trials.values()), clock)
+    return Reached(
+        answers, silent, ports, hangs_here, connected, clocks=clocks, bad_paths=bad_paths, own_fault=cause
+    )
+
+
+def _is_silent(port: PortAnswer) -> bool:
+    return port.protocol == "TCP" and port.result == SILENT
+
+
+async def _try_paths(addresses: Sequence[str], clock: Clock) -> dict[str, PathTrial]:
+    tries = (asyncio.to_thread(try_path, *_split(one), clock=clock) for one in addresses)
+    return dict(zip(addresses, await asyncio.gather(*tries), strict=True))
+
+
+async def _try_again(port: PortAnswer, clock: Clock) -> PortAnswer:
+    """Return a silent port as open if it answers any of many more connections."""
+    if _is_silent(port) and (await asyncio.to_thread(try_path, port.host, port.port, clock=clock)).answered:
+        return replace(port, result=OPEN)
+    return port
+
+
+async def _own_fault(files: MachineFiles, trials: Sequence[PathTrial], clock: Clock) -> Verdict | None:
+    device = files.address.device if files.address is not None else ""
+    is_alone = bool(device and trials) and not any(each.answered for each in trials)
+    is_deaf = is_alone and await asyncio.to_thread(hears_nothing, device, clock=clock)
+    node = files.identity.node_name if files.identity is not None and files.is_worker else ""
+    return own_fault(trials, deaf_device=device if is_deaf else "", node=node)
 
 
 async def _tls_error(api: PortAnswer, config: ClientConfig, timeout: float) -> str:

@@ -15,9 +15,9 @@ _PROBING = "Probing"
 _LOOK_CLOSER = "run `howbectl describe node {}` and `journalctl -u h9s` for details"
 
 
-def node_findings(node: core_pb2.Node, *, has_ingress: bool) -> Iterator[Verdict]:
+def node_findings(node: core_pb2.Node, *, has_ingress: bool, memory_users: str = "") -> Iterator[Verdict]:
     """Yield a finding for each bad condition of the node. `has_ingress` says that howbe-ingress is to run
-    here."""
+    here. `memory_users` names the largest processes outside pods."""
     for each in bad_conditions(node, has_ingress=has_ingress):
         if each.type == PROCESS_HUNG:
             # The check of the processes reads the same from this machine's own records.
@@ -27,7 +27,11 @@ def node_findings(node: core_pb2.Node, *, has_ingress: bool) -> Iterator[Verdict
             step = of_condition(node.metadata.name, each, otherwise=_LOOK_CLOSER).next_step
             # The node copes with pressure by itself, and others may add conditions of their own.
             finding = fault if each.type.endswith(("Ready", "Unavailable")) else warning
-            yield finding(f"{each.type} is {each.status}: {each.message or each.reason}", step)
+            cause = f"{each.type} is {each.status}: {each.message or each.reason}"
+            if each.details.outside_pods and memory_users:
+                cause += f"; most memory is used outside pods, where the largest processes are {memory_users}"
+                step = "stop or limit the program that holds the memory; if none does, see `df -t tmpfs`"
+            yield finding(cause, step)
 
 
 def old_node_findings(nodes: Iterable[core_pb2.Node]) -> Iterator[Verdict]:
