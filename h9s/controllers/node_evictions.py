@@ -31,12 +31,14 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import api_pb2, core_pb2, meta_pb2, placement_pb2, volumes_pb2
 from h9s.api import conditions
 from h9s.api.cluster.components import (
+    BAD_NETWORK,
     HOWBELET_STOPPED,
     NODE_SHUTDOWN,
     READY,
     RUNTIME_UNAVAILABLE,
 )
 from h9s.api.details import NO_DETAILS, Details
+from h9s.api.network.paths import has_bad_network
 from h9s.api.objects import controller_of, key_of
 from h9s.api.scheduling.rebalancing import is_marked_to_move, marked_to_move
 from h9s.api.workloads import pods, shutdowns
@@ -204,6 +206,9 @@ def _needs_mark(observed: ObservedNode, pod: core_pb2.Pod) -> bool:
         return False
     if pod.metadata.uid in observed.serving:
         return False
+    if has_bad_network(observed.node) and pod.metadata.uid in observed.with_primary | observed.staying:
+        # The pod runs, and nothing serves in its place yet. Slow answers are better than none.
+        return False
     if pod.metadata.uid in observed.connected:
         # The peer of its volume still reaches the machine, so the pod probably runs.
         return False
@@ -307,8 +312,9 @@ def _case_of(observed: ObservedNode, node: core_pb2.Node, pod: core_pb2.Pod, *, 
 
 def _takes_explanations(node: core_pb2.Node) -> bool:
     """Return whether this controller may write into a pod's status why the pod stays on the node. It may not
-    if only the container runtime is away: the howbelet then runs, and writes that status itself."""
-    return why_not_ready(node) != RUNTIME_UNAVAILABLE
+    if only the container runtime is away or the network is bad: the howbelet then runs, and writes that
+    status itself."""
+    return why_not_ready(node) not in (RUNTIME_UNAVAILABLE, BAD_NETWORK)
 
 
 def _timeout(observed: ObservedNode, pod: core_pb2.Pod, reason: str) -> float:

@@ -16,7 +16,7 @@ from typing import ClassVar
 from h9s._pb import core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import conditions
-from h9s.api.cluster.components import RUNTIME_UNAVAILABLE
+from h9s.api.cluster.components import BAD_NETWORK, RUNTIME_UNAVAILABLE
 from h9s.api.volumes import replication, storage
 from h9s.api.volumes.last_copies import can_do_without
 from h9s.api.workloads import pods, shutdowns
@@ -153,7 +153,9 @@ class NodeLifecycleController(Controller[str]):
         cluster, nodes = self._cluster, self._cluster.nodes.items()
         active = list(filter(pods.is_active, members))
         found = cluster.nodes.get("", node)
-        has_howbelet = found is not None and (is_ready(found) or why_not_ready(found) == RUNTIME_UNAVAILABLE)
+        has_howbelet = found is not None and (
+            is_ready(found) or why_not_ready(found) in (RUNTIME_UNAVAILABLE, BAD_NETWORK)
+        )
         staying = set()
         for pod in active:
             # While its howbelet runs, a pod that nobody would replace can only start again where it is.

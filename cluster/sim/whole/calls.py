@@ -26,6 +26,7 @@ from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError
 #: Ranges in seconds: of a message's way, and until a client and a server give up a silent connection.
 _LATENCY, _CLIENT_PATIENCE, _SERVER_PATIENCE = (0.0002, 0.005), (0.7, 4.5), (2.8, 5.3)
 _CONNECT_SECONDS = 1.0
+_RESEND_SECONDS = 0.2
 
 
 class ApiNetwork:
@@ -37,6 +38,8 @@ class ApiNetwork:
         self.unreachable: set[str] = set()
         #: The machines whose ports drop large messages.
         self.bad_ports: set[str] = set()
+        #: By machine: the part of all packets that its port loses.
+        self.loss: dict[str, float] = {}
         #: The machines whose streams of commits deliver nothing, although their other calls work.
         self.losing_commits: set[str] = set()
         #: The servers whose clocks are so wrong that they accept no certificate.
@@ -48,6 +51,11 @@ class ApiNetwork:
     def delay(self) -> float:
         """How long the next message takes."""
         return self.rng.random() if self.rng.random() < self.stalls else self.rng.uniform(*_LATENCY)
+
+    def loses_packet(self, first: str, second: str) -> bool:
+        """Whether the next packet between these machines is lost."""
+        lossy = [self.loss[each] for each in (first, second) if each in self.loss]
+        return first != second and any(self.rng.random() < part for part in lossy)
 
     def connects(self, first: str, second: str) -> bool:
         """Whether packets pass between these machines."""
@@ -197,7 +205,11 @@ class Call:
         if len(data) > LARGE_BYTES and len(machines) > 1 and machines & self._network.bad_ports:
             self.fall_silent()
         else:
-            pipe.send(data)
+            # TCP sends a lost packet again, and doubles its wait each time.
+            delay = 0.0
+            while self._network.loses_packet(*(end.machine for end in self.ends)):
+                delay = 2 * delay + _RESEND_SECONDS
+            pipe.send(data, delay)
 
     async def done_writing(self) -> None:
         if self in self._network.calls:

@@ -11,6 +11,7 @@ import shutil
 import tempfile
 from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -23,10 +24,12 @@ from cluster.sim.whole.calls import ApiNetwork, Process
 from cluster.sim.whole.invariants import Invariants
 from cluster.sim.whole.loop import SimLoop
 from cluster.sim.whole.nodes import NodeSpec, PowerButton, SimRuntime, run_howbelet
+from cluster.sim.whole.paths import SimProbe
 from h9s import pki
 from h9s._pb import core_pb2
 from h9s.api.kinds import ApiObject, M
 from h9s.api.machines.machine_names import Claimant, OwnMachine
+from h9s.api.network.path_probe import POD_NETWORK_READY
 from h9s.api.stacks.stack_labels import SERVER_LABEL
 from h9s.apiserver.auth.server_certificate import Pki, ServerIdentity
 from h9s.apiserver.fitness import Fitness
@@ -99,6 +102,7 @@ class SimCluster:
         self.refused: set[str] = set()
         self.network = ApiNetwork(self._new_rng())
         self._processes: dict[tuple[str, str], Process] = {}
+        self._measures_paths = asyncio.Event()
         self._buttons: dict[str, PowerButton] = {}
         #: By machine: the supervisor's notice of a shutdown.
         self._shuts_down: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
@@ -154,6 +158,22 @@ class SimCluster:
         self.network.bad_ports.add(machine)
         self.replicas.network.bad_ports.add(machine)
 
+    def lose_packets(self, machine: str, part: float) -> None:
+        """The machine's port loses this part of all packets. Raft's messages are spared."""
+        self.trace(f"the port of {machine} loses {part:.0%} of all packets")
+        self.network.loss[machine] = part
+
+    async def measure_paths(self) -> None:
+        """From now on the howbelets measure the paths between them, as they do with a pod network."""
+        for name in self.nodes:
+            while True:
+                node = await self.admin.get(core_pb2.Node, name)
+                node.status.conditions.add(type=POD_NETWORK_READY, status="True", reason="PathsWork")
+                with suppress(ConflictError):
+                    await self.admin.update_status(node)
+                    break
+        self._measures_paths.set()
+
     def lose_commits(self, machine: str) -> None:
         """The commits of the machine's programs get lost, but the renewals of their Leases do not."""
         self.trace(f"the commits of {machine} get lost")
@@ -165,7 +185,8 @@ class SimCluster:
         self.network.rejecting.add(server)
 
     def mend(self, machine: str) -> None:
-        """Undo `break_port`, `lose_commits` and `set_clock`."""
+        """Undo `break_port`, `lose_packets`, `lose_commits` and `set_clock`."""
+        self.network.loss.pop(machine, None)
         self.trace(f"{machine} is mended")
         if machine in self.network.rejecting:
             self.replicas.set_clock(machine, seconds_ahead=0.0)
@@ -316,8 +337,14 @@ class SimCluster:
         if node.name in self.servers:
             node = replace(node, labels={**node.labels, SERVER_LABEL: "true"})
         button = self._buttons[machine] = PowerButton()
-        async with self._client(process, BatchingClient) as client:
+        async with self._client(process, BatchingClient) as client, asyncio.TaskGroup() as group:
+            measuring = group.create_task(self._run_probe(client, node.name))
             await run_howbelet(node, client, self.runtimes[machine], self._folder / machine, address, button)
+            measuring.cancel()
+
+    async def _run_probe(self, client: Client, name: str) -> None:
+        await self._measures_paths.wait()
+        await SimProbe(self.network, client, name, lambda peer: (peer, HOWBELET) in self._processes).run()
 
     async def _run_elected(self, process: Process, program: str) -> None:
         async with (

@@ -15,6 +15,7 @@ from cluster.sim.whole.generator import ZONE, generate_nodes, generate_objects, 
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Node, Pod
+from h9s.api.network.paths import RECOVERY_SECONDS, has_bad_network
 from h9s.client import operations
 from h9s.client.election import NAMESPACE
 from h9s.concurrency.time_limit import time_limit
@@ -132,6 +133,23 @@ async def sick_server(cluster: SimCluster, rng: random.Random) -> None:
     cluster.mend(name)
 
 
+async def bad_network(cluster: SimCluster, rng: random.Random) -> None:
+    """The port of a machine loses packets, or all large ones. That node is given up, and no other."""
+    await cluster.measure_paths()
+    await asyncio.sleep(5.0)
+    name = rng.choice(list(cluster.nodes))
+    if rng.random() < 0.5:
+        cluster.break_port(name)
+    else:
+        cluster.lose_packets(name, rng.uniform(0.2, 0.4))
+    await asyncio.sleep(40.0)
+    given_up = [node.metadata.name for node in cluster.objects(Node) if has_bad_network(node)]
+    assert given_up == [name], f"{given_up} are given up instead of {name}"
+    cluster.mend(name)
+    await asyncio.sleep(RECOVERY_SECONDS + 15.0)
+    assert not any(map(has_bad_network, cluster.objects(Node))), f"{name} has not returned"
+
+
 SCENARIOS = (
     zone_outage,
     flapping_node,
@@ -140,6 +158,7 @@ SCENARIOS = (
     hanging_apiservers,
     orderly_shutdowns,
     sick_server,
+    bad_network,
 )
 
 
