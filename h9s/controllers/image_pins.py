@@ -202,6 +202,7 @@ class ImagePinController(Controller[Workload]):
         recent = [name for name in spec.recent_nodes if states.get(name) != image_pins.FAILED]
         # A pod with a replicated volume can only move to the other copy, so that node is its standby.
         standby, wait = self._second_copies(own), None
+        spec.follows_volume = standby is not None
         if standby is None:
             standby, wait = self._choose_standby(pin, pod, nodes_in_use, recent, states)
         # The nodes of the pods become recent nodes, and so do former standbys that have the images. If the
@@ -448,6 +449,7 @@ class StandbyImageController(Controller[str]):
                     image=image,
                     pull_secrets=pin.spec.pull_secrets if is_pulled else (),
                     recent_nodes=pin.spec.recent_nodes,
+                    follows_volume=pin.spec.follows_volume,
                 )
         stored = self._sets.get("", key)
         if stored is None:

@@ -170,6 +170,8 @@ def of_condition(node: str, found: Condition, *, otherwise: str = _DOCTOR) -> Ve
     if found.type == components.PROCESS_HUNG:
         return of_hangs(node, trouble=found.reason, description=found.message)
     label, cause, step = _PROBLEMS.get((found.type, found.status), ("Unhealthy", "", ""))
+    if found.details.is_easing:
+        cause, step = found.message, "wait until {} accepts new pods again"
     return Verdict("warning", label, cause or found.message or found.type, (step or otherwise).format(node))
 
 

@@ -16,7 +16,7 @@ from h9s.api.backups import backups, restore_steps
 from h9s.api.details import Details, Fault
 from h9s.api.nodes.heartbeats import GIVE_UP_SECONDS, give_up_time
 from h9s.api.objects import controller_of
-from h9s.api.volumes import replication, replication_records, snapshot_groups, storage
+from h9s.api.volumes import blackouts, replication, replication_records, snapshot_groups, storage
 from h9s.api.volumes.last_copies import ready_names
 from h9s.diagnosis import messages
 from h9s.diagnosis.full_volumes import with_fullness
@@ -35,7 +35,7 @@ _CREATING_SECONDS = 60
 _PHASES: dict[str, Level] = {
     **dict.fromkeys(("Bound", "Ready", "Complete", "Succeeded", "Replicated"), "ok"),
     **dict.fromkeys(("Available", "Planned"), "idle"),
-    **dict.fromkeys(("Partial", "Degraded"), "warning"),
+    **dict.fromkeys(("Partial", "Degraded", replication.NO_FAILOVER), "warning"),
     **dict.fromkeys(("Failed", "Damaged", "Unavailable"), "error"),
 }
 BACK_UP = "fix that, and create a new backup: `howbectl backup create`"
@@ -70,7 +70,7 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
             return Verdict("warning", replicated.reason, "its nodes have not created its volume yet", step)
         verdict = _of_copies(replicated.reason, replicated.message)
         # The copies are in order, yet there is a message, and the volume has not grown to the requested size.
-        if verdict.is_unwell and replicated.reason == replication.REPLICATED and _requests_more(claim):
+        if verdict.is_unwell and replicated.status == "True" and _requests_more(claim):
             size = claim.status.capacity["storage"]
             verdict = verdict._replace(
                 next_step=f"fix that, or lower the request of the claim to {size} again"
@@ -191,7 +191,7 @@ def of_volume(volume: PersistentVolume, snapshot: Snapshot) -> Verdict:
 
 def of_replicated(record: ReplicatedVolume, _: Snapshot) -> Verdict:
     """Judge a replicated volume by the state of its copies."""
-    verdict = _of_copies(record.status.phase or "Creating", record.status.message)
+    verdict = _of_copies(replication.shown_phase(record), record.status.message)
     if verdict.level == "ok" and any(each.report.waiting for each in record.status.copies):
         return verdict._replace(cause="the comparison of its copies is queued")
     return verdict
@@ -202,14 +202,19 @@ def of_waiting_volumes(node: Node, snapshot: Snapshot) -> Verdict | None:
     name = node.metadata.name
     records = () if condition(node, "Ready", "True") else snapshot.find(ReplicatedVolume)
     ready = ready_names(snapshot.find(Node) if records else ())
-    claims = sorted(claim_of(each) for each in records if replication_records.waits_for(each, name, ready))
-    if not claims:
+    waiting = [each for each in records if replication_records.waits_for(each, name, ready)]
+    if not waiting:
         return None
+    claims = sorted(map(claim_of, waiting))
     cause = f"{count(len(claims), 'replicated volume')} cannot start without it: {listed(claims)}"
     step = (
         f"if {name} is permanently lost, power it off and run {replication_records.promote_all_command(name)}"
     )
-    if snapshot.is_before(give_up_time(node)):
+    if all(blackouts.survivor_of(each, name, ready) for each in waiting):
+        if all(each.spec.promote_after_seconds for each in waiting):
+            step = "the other copies are promoted automatically, after the delay of their class"
+        step += f". {blackouts.RISK}"
+    elif snapshot.is_before(give_up_time(node)):
         minutes = GIVE_UP_SECONDS // 60
         step = f"if {name} stays down for {minutes} minutes, `howbectl why node/{name}` shows how to continue"
     return Verdict("error", "Volumes wait", cause, step)
@@ -222,6 +227,8 @@ def _of_copies(phase: str, message: str) -> Verdict:
     if message and level != "error" and phase != "Deleting":
         level = "warning"
     step = "check its copies with `howbectl volume ls`, and bring back any machine that is missing"
+    if phase == replication.NO_FAILOVER:
+        step = "fix that: until then, its pods stop if the machine with its primary copy fails"
     return Verdict(level, phase, message, step if level in ("error", "warning") else "")
 
 

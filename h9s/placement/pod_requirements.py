@@ -81,6 +81,10 @@ class PodRequirements:
         `filters.STATIC_FILTERS` read only this part."""
         return replace(self, requests=NO_RESOURCES, host_ports=(), extended=())
 
+    def tolerating(self, toleration: Toleration) -> PodRequirements:
+        """Return the requirements with one more toleration."""
+        return replace(self, tolerations=(*self.tolerations, toleration))
+
     @cached_property
     def nonzero_requests(self) -> Resources:
         """The requests, with a default where cpu or memory is not requested."""

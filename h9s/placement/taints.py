@@ -60,6 +60,7 @@ PRESSURE_TAINTS = {
     MEMORY_PRESSURE: Taint("node.kubernetes.io/memory-pressure", "", NO_SCHEDULE),
     PID_PRESSURE: Taint("node.kubernetes.io/pid-pressure", "", NO_SCHEDULE),
 }
+DISK_TOLERATION = Toleration(PRESSURE_TAINTS[DISK_PRESSURE].key, "Exists", "", NO_SCHEDULE)
 
 T = TypeVar("T", bound=TaintLike)
 

@@ -323,6 +323,13 @@ class ReplicatedClasses(
         "How long to wait before replacing the copy on a lost node. At least 10s.",
         key="h9s.io/replace-after",
     )
+    promote_after: float = setting(
+        DURATION,
+        0.0,
+        "How long a current copy waits for the other one after a blackout, before it is promoted "
+        "automatically. At least 10s. With 0s, it waits for a person.",
+        key="h9s.io/promote-after",
+    )
 
 
 class Priority(

@@ -9,25 +9,30 @@ from cluster.sim.volumes.drbd import WAITING
 from cluster.sim.volumes.node import Copy, Node
 from cluster.sim.volumes.world import TICKS_PER_SECOND, Activity, Data, World
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api.cluster.components import NODE_SHUTDOWN, READY
-from h9s.api.volumes import replication
-from h9s.controllers.replication import copies, decide
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api.cluster.components import DISK_PRESSURE, NODE_SHUTDOWN, READY
+from h9s.api.volumes import blackouts, replication
+from h9s.controllers.replication import copies, decide, failover
+from h9s.controllers.replication.controller import Stopwatches
 from h9s.controllers.replication.observed import Member, ObservedVolume
 from h9s.controllers.volumes.new_replicated_volumes import new_record
+from h9s.placement.taints import PRESSURE_TAINTS
 
 _SILENT_TICKS = 6 * TICKS_PER_SECOND
 
 
 class Cluster:
-    """The pod uses all volumes."""
+    """The pod uses all volumes. `promotes`: their class promotes the survivor of a blackout."""
 
-    def __init__(self, world: World, volumes: int) -> None:
+    def __init__(self, world: World, volumes: int, *, promotes: bool = False) -> None:
         self.world = world
         self.volumes = [Data(f"v{index}") for index in range(volumes)]
         self.nodes = {name: Node(name, world, self.volumes) for name in "abc"}
-        self._class = volumes_pb2.StorageClass()
+        self._class = volumes_pb2.StorageClass(provisioner=replication.PROVISIONER)
         self._class.metadata.annotations[replication.REPLACE_AFTER] = "30s"
-        self._absent: dict[str, tuple[str, int]] = {}
+        self._class.metadata.annotations[replication.PROMOTE_AFTER] = "10s" if promotes else "0s"
+        self._absences, self._survivals = Stopwatches(), Stopwatches()
+        world.observers.append(self._judge_promotion)
         claim = volumes_pb2.PersistentVolumeClaim()
         world.store("a person", [new_record(each.name, claim, self._class, "a") for each in self.volumes])
         world.start(self._control())
@@ -39,6 +44,17 @@ class Cluster:
     def copies_of(self, data: Data) -> dict[str, Copy]:
         """By node."""
         return {name: node.copies[self.volumes.index(data)] for name, node in self.nodes.items()}
+
+    def _judge_promotion(self, old: ReplicatedVolume, new: ReplicatedVolume) -> None:
+        """Check the data at the moment at which a survivor has gone on alone."""
+        name = blackouts.grantee(old)
+        other = replication.peer_of(new, name)
+        if not name or new.status.restored or other is None or not other.outlived:
+            return
+        data = next(each for each in self.volumes if each.name == new.metadata.name)
+        survivor, lost = self.copies_of(data)[name], self.copies_of(data)[other.node_name]
+        has_copy = lost.exists and lost.files is not None and lost.files.copy_id == other.id
+        data.outlive(survivor.disk, lost.disk if has_copy else None)
 
     def _receive(self, own: Copy) -> Activity:
         world, name, shown = self.world, own.node.name, None
@@ -83,6 +99,7 @@ class Cluster:
                     world.tick - max(each.heartbeat, outage) > _SILENT_TICKS,
                     each.is_leaving,
                     world.has("cordon", name),
+                    world.has("pressure", name),
                 )
                 for name, each in self.nodes.items()
             }
@@ -109,11 +126,11 @@ class Cluster:
             new_id=f"c{world.new_number()}",
             now=world.timestamp,
         )
-        known = self._absent.pop(name, None)
-        if (absent := observed.absent_copy) is None:
-            return observed
-        self._absent[name] = known if known and known[0] == absent.id else (absent.id, world.tick)
-        return replace(observed, absent_seconds=(world.tick - self._absent[name][1]) / TICKS_PER_SECOND)
+        return replace(
+            observed,
+            absent_seconds=self._absences.seconds(name, observed.absent_copy, world.monotonic()),
+            survivor_seconds=self._survivals.seconds(name, observed.survivor, world.monotonic()),
+        )
 
     def _place_pod(self, observed: ObservedVolume) -> None:
         """What evictions, a StatefulSet and the scheduler do."""
@@ -124,10 +141,12 @@ class Cluster:
             elif decide._has_to_go(observed, pod) or world.has("cordon", pod.spec.node_name):
                 pod.metadata.deletion_timestamp.CopyFrom(world.timestamp)
             return
+        tolerates_pressure = failover.is_kept_out_by_disk_pressure(observed, core_pb2.Pod())
         possible = [
             name
             for name in self.nodes
             if observed.is_ready(name) and not world.has("cordon", name)
+            if tolerates_pressure or not world.has("pressure", name)
             if decide._reachable_destination(observed) in ("", name)
             if all(name in replication.current_nodes(each) for each in world.records.values())
         ]
@@ -139,11 +158,15 @@ class Cluster:
 
 
 @functools.cache
-def _node(name: str, is_silent: bool, is_leaving: bool, is_cordoned: bool) -> core_pb2.Node:
+def _node(
+    name: str, is_silent: bool, is_leaving: bool, is_cordoned: bool, is_low_on_disk: bool
+) -> core_pb2.Node:
     node = core_pb2.Node()
     node.metadata.name, node.spec.unschedulable = name, is_cordoned
     node.metadata.annotations[replication.NODE_OFFER] = replication.Offer(free_bytes=1 << 40).annotation()
     node.status.addresses.add(type="InternalIP", address=name)
+    if is_low_on_disk:
+        node.spec.taints.add(**PRESSURE_TAINTS[DISK_PRESSURE]._asdict())
     status = "Unknown" if is_silent else str(not is_leaving)
     node.status.conditions.add(type=READY, status=status, reason=NODE_SHUTDOWN * is_leaving)
     return node

@@ -69,6 +69,8 @@ class Disk:
     history: tuple[int, int] = (0, 0)
     #: The writes that no peer was sent. Only a resync from `ZEROS` goes by them; any other gets all.
     marked: frozenset[int] = frozenset()
+    #: Only the simulation knows this: the disk has refused writes, although it may look well after a reboot.
+    has_failed: bool = False
 
     def set_bitmap(self, generation: int) -> None:
         """The one before becomes history."""

@@ -18,9 +18,9 @@ from h9s.client.objects import undo
 from h9s.errors import RefusedError
 
 FAULTS = (
-    *("power", "blackout", "shutdown", "howbelet", "handlers", "disk", "files"),
+    *("power", "blackout", "lasting-blackout", "shutdown", "howbelet", "handlers", "disk", "files"),
     *("isolation", "link", "one-way", "store", "majority", "late", "answers", "watch"),
-    *("cordon", "move", "grow", "restore", "undo"),
+    *("cordon", "pressure", "move", "grow", "restore", "undo"),
     # The node creates copies as an older howbelet does; or from zeros in any case; or its resyncs wait.
     *("old", "misled", "turn"),
 )
@@ -36,6 +36,11 @@ def inject(cluster: Cluster, fault: str, node: Node, ticks: int) -> None:
             for each in [node] if fault == "power" else cluster.nodes.values():
                 world.troubles["power", each.name] = end if each is node else end + rng.randrange(30)
                 each.cut_power()
+        case "lasting-blackout":
+            # The other machines return at once.
+            for each in cluster.nodes.values():
+                world.troubles["power", each.name] = end if each is node else world.tick + rng.randint(1, 8)
+                each.cut_power()
         case "shutdown":
             if node.is_on:
                 world.start(_shut_down(node, ticks))
@@ -44,6 +49,7 @@ def inject(cluster: Cluster, fault: str, node: Node, ticks: int) -> None:
             world.start(node.roll_back_later(ticks))
         case "disk":
             if victim.device is not None:
+                victim.disk.has_failed = True
                 victim.device.drop_disk()
         case "files":
             victim.delete_files()

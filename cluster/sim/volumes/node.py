@@ -153,6 +153,7 @@ class Copy:
 
     def before_overwriting(self, disk: Disk, source: Disk) -> None:
         """Raises ViolationError if the last good disk gets worse data."""
+        self.data.require_not_outlived(disk)
         if not self.data.is_complete(source):
             self.data.before_destroying(disk)
 
@@ -275,7 +276,7 @@ class Copy:
         self.log(step.name)
         record = seen.record or ReplicatedVolume()
         if step in (Step.CREATE, Step.SAVE_NOTE, Step.GROW_FILE, Step.REMOVE, Step.ATTACH):
-            has_succeeded = self._change_files(step, record)
+            has_succeeded = self._change_files(step, seen, record)
         else:
             has_succeeded = yield from (
                 self._use(step, record) if step in MAY_HANG else self._configure(step, seen, record)
@@ -285,7 +286,7 @@ class Copy:
         else:
             self.worker.step_failed(step, "refused")
 
-    def _change_files(self, step: Step, record: ReplicatedVolume) -> bool:
+    def _change_files(self, step: Step, seen: Observed, record: ReplicatedVolume) -> bool:
         if step is Step.CREATE and (own := copy_on(record, self.node.name)):
             self.files = Files(own.id, "key", record, record.spec.size_bytes)
             self.disk, self.exists = self._new_disk(record), True
@@ -296,6 +297,10 @@ class Copy:
             self.files = self.files._replace(note=record)
         elif step is Step.REMOVE:
             self.data.before_destroying(self.disk)
+            if decide.worth_setting_aside(seen, record):
+                self.data.set_aside.append(self.disk)
+            else:
+                self.data.require_not_outlived(self.disk)
             self.delete_files()
             self.files, self.damage = None, ""
         elif not self.exists:

@@ -14,7 +14,7 @@ from h9s.api.volumes.replication import INCONSISTENT, NEW, current_nodes, peer_o
 
 _PATIENCE_TICKS = 900
 #: The pod writes again while one of these lasts, if it is the only fault.
-_SURVIVED = ("power", "shutdown", "isolation", "link", "one-way", "store", "howbelet", "cordon")
+_SURVIVED = ("power", "shutdown", "isolation", "link", "one-way", "store", "howbelet", "cordon", "pressure")
 #: Coincidences that chance alone seldom finds: `fault:node:ticks`, or a pause of about so many ticks. The
 #: nodes are the primary, its peer and the third, as they were at the beginning.
 STORIES = {
@@ -30,6 +30,13 @@ STORIES = {
     "misled-replacement": "misled:1:300 misled:2:300 turn:1:90 link:1:20 60 files:1:0 100",
     "rolled-back-primary": "rollback:0:40",
     "rolled-back-peer": "rollback:1:40",
+    "full-peer": "pressure:1:200 10 power:0:150",
+    "cut-in-move": "move:0:0 12 power:0:100",
+    "lost-primary": "lasting-blackout:0:150",
+    "lost-peer": "lasting-blackout:1:150",
+    "just-in-time": "lasting-blackout:0:40",
+    "survivor-disk": "store:1:30 store:0:30 disk:1:0 20 lasting-blackout:0:150",
+    "frozen-primary": "store:0:250 power:1:2 16 link:0:200",
     "two-backups": "restore:0:0 60 isolation:0:80 60 restore:0:0 20 blackout:0:2",
 }
 
@@ -47,24 +54,27 @@ class Result(NamedTuple):
         return self.totals
 
 
-def run_seed(seed: int, story: str = "") -> Result:
-    """The same seed gives the same trace. `story`: these faults instead of random ones; see `STORIES`."""
-    life = Life(seed)
+def run_seed(seed: int, story: str = "", *, promotes: bool = False) -> Result:
+    """The same seed gives the same trace. `story`: these faults instead of random ones; see `STORIES`.
+    `promotes`: the class promotes the survivor of a blackout. Without a story, it does for every odd seed."""
+    life = Life(seed, promotes=promotes or (not story and seed % 2 == 1))
     failures = []
     try:
         life.run(story)
     except ViolationError as error:
         failures.append(str(error))
     life.totals["confirmed writes"] = sum(len(each.confirmed) for each in life.cluster.volumes)
+    life.totals["automatic promotions"] = sum(len(each.outlived) for each in life.cluster.volumes)
+    life.totals["writes only in a copy set aside"] = sum(len(each.given_up) for each in life.cluster.volumes)
     return Result(seed, life.world.trace, failures, life.totals)
 
 
 class Life:
     """Its methods raise ViolationError."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, *, promotes: bool = False) -> None:
         self.world = World(seed)
-        self.cluster = Cluster(self.world, self.world.rng.choice((1, 1, 2)))
+        self.cluster = Cluster(self.world, self.world.rng.choice((1, 1, 2)), promotes=promotes)
         self.totals: Counter[str] = Counter()
         self._faults: list[str] = []
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 import itertools
 import random
-from collections.abc import Generator, Iterable
+from collections.abc import Callable, Generator, Iterable
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -35,6 +35,11 @@ class Data:
     #: All disks that exist, and the device that was promoted last.
     disks: list[Disk] = field(default_factory=list)
     writer: Drbd | None = None
+    #: The confirmed writes that automatic promotions have given up.
+    given_up: set[int] = field(default_factory=set)
+    #: The disks that a survivor has outlived, and those of them that their nodes have set aside.
+    outlived: list[Disk] = field(default_factory=list)
+    set_aside: list[Disk] = field(default_factory=list)
 
     def is_complete(self, disk: Disk) -> bool:
         """Whether the disk has every confirmed write."""
@@ -55,6 +60,24 @@ class Data:
         if device is self.writer and device.state != DISKLESS and not self.is_complete(device.disk):
             raise ViolationError(f"{self.name}: the primary has lost a confirmed write")
 
+    def outlive(self, survivor: Disk, other: Disk | None) -> None:
+        """An automatic promotion gives up a confirmed write only if the survivor's own disk has failed. The
+        other disk has that write, unless it has failed too or is gone (None)."""
+        missing = self.confirmed - survivor.writes
+        if missing and not survivor.has_failed:
+            raise ViolationError(f"{self.name}: a survivor with a sound disk lacks a confirmed write")
+        if other is not None:
+            if not other.has_failed and not missing <= other.writes:
+                raise ViolationError(f"{self.name}: a confirmed write is in neither copy")
+            self.outlived.append(other)
+        self.confirmed -= missing
+        self.given_up |= missing
+
+    def require_not_outlived(self, disk: Disk) -> None:
+        """A copy that was outlived is never overwritten or removed."""
+        if disk in self.outlived:
+            raise ViolationError(f"{self.name}: a copy that had to be set aside is destroyed")
+
     def before_destroying(self, disk: Disk) -> None:
         """The last good copy is never overwritten or removed."""
         if self.confirmed and list(filter(self.is_complete, self.disks)) == [disk]:
@@ -74,6 +97,8 @@ class World:
         self.pod: core_pb2.Pod | None = None
         #: The tick at which each trouble ends, such as ("store", node) or ("link", sender, receiver).
         self.troubles: dict[tuple[str, ...], int] = {}
+        #: Each is called with the old and the new version of a record that is stored.
+        self.observers: list[Callable[[ReplicatedVolume, ReplicatedVolume], None]] = []
         self._activities: dict[Activity, float] = {}
 
     @property
@@ -124,11 +149,13 @@ class World:
         """Write without comparing."""
         self.history.append(dict(self.records))
         for each in map(copy.deepcopy, records):
-            before = self.records.get(each.metadata.name, ReplicatedVolume()).status
+            before = self.records.get(each.metadata.name, ReplicatedVolume())
             each.metadata.resource_version = str(len(self.history))
             self.records[each.metadata.name] = each
-            if before.epoch != each.status.epoch or each.status.restored:
+            if before.status.epoch != each.status.epoch or each.status.restored:
                 self.log(f"{who} stores {_describe(each)}")
+            for observe in self.observers:
+                observe(before, each)
 
     def commit(self, node: str, records: tuple[ReplicatedVolume, ...]) -> Generator[None, None, bool]:
         """Compare and swap. False means nothing: the commit may have arrived, or may do so later."""

@@ -40,6 +40,7 @@ _SERVER = re.compile(r"\w[\w.-]*|\[?[0-9a-f]*:[0-9a-f]*:[0-9a-f:.]*(%[\w.-]+)?\]
 #: These fields say where a volume is and how it is attached, so they are immutable.
 _SOURCE_FIELDS = ("host_path", "local", "nfs", "volume_mode")
 _MIN_REPLACE_AFTER_SECONDS = 10
+_MIN_PROMOTE_AFTER_SECONDS, _MAX_PROMOTE_AFTER_SECONDS = 10, 30 * 24 * 3600
 _MIN_RESYNC_BYTES_PER_SECOND = 1024 * 1024
 
 
@@ -249,7 +250,8 @@ def storage_class_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors
 def _replication_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors:
     errors: FieldErrors = []
     if storage_class.provisioner == replication.PROVISIONER and storage_class.parameters:
-        errors += check.error("parameters", "this provisioner has none: it creates two copies with ext4")
+        cause = "this provisioner has none: it creates two copies with ext4, and annotations tune it"
+        errors += check.error("parameters", cause)
     for key, read, least, requirement in (
         (
             replication.REPLACE_AFTER,
@@ -270,7 +272,22 @@ def _replication_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors:
             is_valid = False
         if not is_valid:
             errors += check.error(f"metadata.annotations[{key}]", f"must be {requirement}")
-    return errors
+    return errors + check.recent(promotion_errors(storage_class))
+
+
+def promotion_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors:
+    """Return what is wrong with the class's delay of an automatic promotion."""
+    path = f"metadata.annotations[{replication.PROMOTE_AFTER}]"
+    invalid = check.error(path, "must be a duration between 10s and 720h, or 0s to wait for a person")
+    try:
+        seconds = replication.promote_after(storage_class)
+    except ValueError:
+        return invalid
+    if not seconds:
+        return []
+    if storage_class.provisioner != replication.PROVISIONER:
+        return check.error(path, f"is only for a class of the provisioner {replication.PROVISIONER}")
+    return [] if _MIN_PROMOTE_AFTER_SECONDS <= seconds <= _MAX_PROMOTE_AFTER_SECONDS else invalid
 
 
 @rules.update

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import json
+from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from h9s._pb import core_pb2, volumes_pb2
@@ -22,14 +23,22 @@ PROVISIONER = "h9s.io/replicated"
 CLASS = "replicated"
 #: On a StorageClass: how long a copy may be away before another node gets a new one. Default: 10m.
 REPLACE_AFTER = "h9s.io/replace-after"
+#: On a StorageClass: how long a current copy waits for the other one after a blackout, before it is promoted
+#: automatically. Default: 0s, which waits for a person.
+PROMOTE_AFTER = "h9s.io/promote-after"
 #: On a StorageClass: how many bytes a second all resyncs of a node may take together. Default: 40Mi.
 RESYNC_RATE = "h9s.io/resync-rate"
 #: On a claim: "true" if its replicated volume grows when it fills up. That is the default in a stack.
 AUTO_GROW = "h9s.io/auto-grow"
+#: On a pod: "true" if h9s has let it tolerate disk pressure, because its replicated volume is on no other
+#: node that could run it.
+FOLLOWS_VOLUME = "h9s.io/follows-volume"
 #: On a Node: its room for copies of replicated volumes, or why it takes none.
 NODE_OFFER = "h9s.io/replication"
 #: The condition of a claim that repeats the phase and the message of its volume's record.
 CONDITION = "Replicated"
+#: Stands for the phase Replicated in that condition and in tables, if the volume could not fail over.
+NO_FAILOVER = "NoFailover"
 #: In that message, if a node has no room for a larger copy.
 #: Howbelets and clients of 0.4.0 look for this text in the messages of a volume and of its claim.
 CANNOT_GROW = "it cannot grow"
@@ -81,6 +90,8 @@ class Offer(NamedTuple):
     unknown: tuple[str, ...] = ()
     #: Why its kernel cannot run the fence handler. It then takes no new copies, but those that it has go on.
     fence_problem: str = ""
+    #: The folders of copies that were set aside. Only a person removes them.
+    set_aside: tuple[str, ...] = ()
 
     @property
     def refusal(self) -> str:
@@ -117,9 +128,19 @@ def offer_of(node: core_pb2.Node) -> Offer:
             tuple(map(int, document.get("foreign_ports", ()))),
             tuple(map(str, document.get("unknown", ()))),
             str(document.get("fence_problem", "")),
+            tuple(map(str, document.get("set_aside", ()))),
         )
     except (ValueError, TypeError, AttributeError, OverflowError):
         return Offer("it has not reported its room for replicated volumes")
+
+
+def folders_set_aside(node: core_pb2.Node) -> dict[str, str]:
+    """Return the folders of the copies that the node has set aside, each with the name of its volume."""
+    # Few nodes have any, and this is asked about every node for every volume.
+    if "set_aside" not in node.metadata.annotations.get(NODE_OFFER, ""):
+        return {}
+    # The name of a folder is that of the volume, a dot, and the copy's id.
+    return {folder: PurePosixPath(folder).stem for folder in offer_of(node).set_aside}
 
 
 def is_replicated(volume: volumes_pb2.PersistentVolume) -> bool:
@@ -161,6 +182,12 @@ def replace_after(storage_class: volumes_pb2.StorageClass) -> float:
     return parse_duration(storage_class.metadata.annotations.get(REPLACE_AFTER, "10m"))
 
 
+def promote_after(storage_class: volumes_pb2.StorageClass) -> float:
+    """Return the class's `PROMOTE_AFTER` in seconds, or 0 if only a person promotes. Raises ValueError for an
+    invalid duration."""
+    return parse_duration(storage_class.metadata.annotations.get(PROMOTE_AFTER, "0s"))
+
+
 def resync_rate(storage_class: volumes_pb2.StorageClass) -> int:
     """Return the class's `RESYNC_RATE` in bytes a second, by default a third of a gigabit link. Raises
     InvalidError."""
@@ -171,6 +198,13 @@ def volume_bytes(requested: int) -> int:
     """Return the size of a volume for a request: whole mebibytes."""
     mebibytes = (requested + _MIB - 1) // _MIB
     return max(mebibytes * _MIB, _SMALLEST)
+
+
+def shown_phase(record: ReplicatedVolume) -> str:
+    """Return the volume's state in one word for people: its phase, or `NO_FAILOVER`."""
+    if record.status.phase == REPLICATED and record.status.cannot_fail_over:
+        return NO_FAILOVER
+    return record.status.phase or CREATING
 
 
 def copy_on(record: ReplicatedVolume, node: str) -> VolumeCopy | None:

@@ -18,8 +18,10 @@ has missed a confirmed write is promoted, because:
    record names a copy *alone* only while the link is Closed, which a disconnected primary stores.
 5. A record from a backup counts for nothing until the copies have said what they remember.
 
-Because of 3, a copy that returns from a blackout without its peer waits for a person. It could start by
-itself if a failed disk were always recorded before another write is confirmed, but DRBD 8.4 cannot do that.
+Because of 3, a copy that returns from a blackout without its peer waits for a person, unless its class
+accepts the risk (`blackouts`). There would be none if a failed disk were always recorded before another write
+is confirmed, but DRBD 8.4 cannot do that.
+
 It confirms a write that either disk has taken, and does not wait for its handler `local-io-error`. A primary
 goes on confirming while that handler runs on its peer. On the primary itself the handler holds later writes
 back, but not the one that the disk has refused. So neither survivor can tell that it has every confirmed
@@ -227,6 +229,7 @@ def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> Rep
     chosen.state = CURRENT
     chosen.attachment = ""
     chosen.failure = ""
+    chosen.outlived = False
     chosen.ClearField("stale_since")
     del status.copies[:], status.retired[:]
     status.copies.append(chosen)
@@ -236,6 +239,13 @@ def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> Rep
     status.link = CLOSED
     status.forced = True
     return changed
+
+
+def failure_of(volume_copy: VolumeCopy) -> str:
+    """Return for people why the copy is never used again, or "" if it has not failed."""
+    if volume_copy.outlived:
+        return "the other copy has gone on without it after an outage, so it is set aside"
+    return volume_copy.failure
 
 
 def promote_all_command(node: str) -> str:

@@ -11,9 +11,10 @@ from __future__ import annotations
 
 from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.volumes import replication, storage
+from h9s.api.volumes import one_copy_moves, replication, storage
 from h9s.api.volumes.last_copies import ALLOW_LAST_COPY, can_do_without, claims_of, kept_on, ready_names
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.errors import RefusedError
@@ -96,6 +97,22 @@ def claim_warning(claim: PersistentVolumeClaim, keys: ReadWriteSet) -> str:
     named = (each for each in classes if each.metadata.name == name)
     found = storage.default_class(classes) if name is None else next(named, None)
     return why if found is not None and found.provisioner == replication.PROVISIONER else ""
+
+
+def move_warning(move: ClaimRestore, keys: ReadWriteSet) -> str:
+    """Return what is at risk while a new ClaimRestore moves a replicated volume; "" if nothing is."""
+    if not move.spec.move or not move.spec.node_name:
+        return ""
+    stored = [ReplicatedVolume.FromString(value) for _, value in keys.scan_unguarded(_RECORD, "")]
+    claim_key = move.metadata.namespace, move.spec.claim_name
+    group: list[ReplicatedVolume] = []
+    for record in stored:
+        spec = record.spec
+        is_of_claim = (spec.claim_namespace, spec.claim_name) == claim_key
+        # A move to another class keeps the old volume as it is, until the new one has the files.
+        if is_of_claim and move.spec.storage_class_name in ("", spec.storage_class_name):
+            group = [each for each in stored if each.spec.group == spec.group] if spec.group else [record]
+    return one_copy_moves.warning(group, move.spec.node_name)
 
 
 def _refused(record: ReplicatedVolume, why: str) -> RefusedError:

@@ -11,6 +11,7 @@ from h9s._pb.certificates_pb2 import CertificateSigningRequest
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.services_pb2 import Service
+from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import defaults
 from h9s.api.advice import advice_for
@@ -27,7 +28,7 @@ from h9s.apiserver.admission.chain import Admission
 from h9s.apiserver.admission.custom_resources import CustomResources
 from h9s.apiserver.admission.ingress_warnings import closed_warning, ingress_warnings, service_warning
 from h9s.apiserver.admission.kind_steps import KindSteps
-from h9s.apiserver.admission.replicated_volumes import claim_warning
+from h9s.apiserver.admission.replicated_volumes import claim_warning, move_warning
 from h9s.apiserver.admission.role_warnings import role_warnings
 from h9s.apiserver.commit import ignored_fields
 from h9s.apiserver.commit.context import Context
@@ -217,6 +218,8 @@ class Draft:
             why = ""
             if isinstance(new, PersistentVolumeClaim) and old is None:
                 why = claim_warning(new, self.keys)
+            elif isinstance(new, ClaimRestore) and old is None:
+                why = move_warning(new, self.keys)
             why = why or host_folders.warning(new, old, self.keys)
             if why:
                 self.warnings.append(api_pb2.Warning(operation=index, message=why))

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import ClassVar
 
 from h9s._pb import config_pb2, core_pb2, volumes_pb2
-from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
 from h9s.api.network import cluster_network
 from h9s.api.volumes import host_folders, replication, storage
 from h9s.api.workloads import pods
@@ -20,10 +20,29 @@ from h9s.controllers.replication.decide import awaits_release, decide
 from h9s.controllers.replication.observed import Member, ObservedVolume
 from h9s.controllers.replication.sizes import next_size
 from h9s.controllers.volumes.changes import operations_to, without_finalizer
+from h9s.placement.pod_requirements import held_by
 
 #: How often to decide again while a LimitRange may keep a volume from growing. The cache does not have
 #: LimitRanges, so their changes enqueue nothing.
 _LIMITS_SECONDS = 10.0
+
+
+class Stopwatches:
+    """Measures for each volume how long one of its copies has been in some state. The times are kept only in
+    memory, so an outage of the whole cluster does not count."""
+
+    def __init__(self) -> None:
+        self._started: dict[str, tuple[str, float]] = {}
+
+    def seconds(self, volume: str, copy: VolumeCopy | None, now: float) -> float:
+        """Return for how long each call for the volume has named this copy. None stops the watch."""
+        copy_id, since = self._started.pop(volume, (None, now))
+        if copy is None:
+            return 0.0
+        if copy.id != copy_id:
+            since = now
+        self._started[volume] = copy.id, since
+        return now - since
 
 
 class ReplicatedVolumeController(Controller[str]):
@@ -40,10 +59,10 @@ class ReplicatedVolumeController(Controller[str]):
         self._pods_by_claim = Index(cluster.pods, _claims_in_use)
         #: The records by `spec.group`, which is the same for all volumes that pods use together.
         self._groups = Index(self._records, lambda record: filter(None, [record.spec.group]))
-        #: By volume: the id of its absent copy (a second copy that is neither current nor catching up), and
-        #: since when this process has seen it absent. A copy that is absent for too long is replaced. The
-        #: time is kept only in memory, so an outage of the whole cluster does not count.
-        self._absent: dict[str, tuple[str, float]] = {}
+        self._by_second_node = Index(self._records, _second_node)
+        self._moving = Index(self._records, lambda record: (bool(record.spec.node_name),))
+        #: A second copy that is absent for too long is replaced. The survivor of a blackout may be promoted.
+        self._absences, self._survivals = Stopwatches(), Stopwatches()
 
     def watches(self) -> Sequence[Watch[str]]:
         cluster = self._cluster
@@ -53,13 +72,16 @@ class ReplicatedVolumeController(Controller[str]):
             Watch(cluster.volumes, keys_of_old_and_new(_keys_of_volume)),
             Watch(cluster.claims, keys_of_old_and_new(self._keys_of_claim)),
             Watch(cluster.pods, keys_of_old_and_new(self._keys_of_pod)),
+            Watch(cluster.pods, self._keys_of_neighbor),
+            # A move waits for the resyncs of other volumes.
+            Watch(self._records, self._keys_of_moves),
             # A quota keeps volumes from growing by themselves, so its deletion concerns all of them.
             Watch(cluster.resource_quotas, lambda _old, new: () if new else _names(self._records.items())),
             *(Watch(each, lambda _old, _new: _names(self._records.items())) for each in general),
         )
 
     def initial_keys(self) -> Iterable[str]:
-        self._absent.clear()
+        self._absences, self._survivals = Stopwatches(), Stopwatches()
         return ()
 
     def event_object(self, key: str) -> volumes_pb2.PersistentVolumeClaim | None:
@@ -67,29 +89,32 @@ class ReplicatedVolumeController(Controller[str]):
 
     async def decide(self, key: str) -> Decision:
         record = self._records.get("", key)
-        earlier_absence = self._absent.pop(key, None)
+        now = self._clock.monotonic()
         if record is None:
+            for stopwatches in (self._absences, self._survivals):
+                stopwatches.seconds(key, None, now)
             # Without a record, there are no copies for a deleted volume to wait for.
             volume = self._cluster.volumes.get("", key)
             if volume is None or not awaits_release(volume):
                 return NOTHING_TO_DO
             return Decision(operations_to(volume, without_finalizer(volume, replication.PROVISIONER)))
         observed = self._observe(record)
-        now = self._clock.monotonic()
-        if (absent := observed.absent_copy) is not None:
-            self._absent[key] = (
-                earlier_absence
-                if earlier_absence is not None and earlier_absence[0] == absent.id
-                else (absent.id, now)
-            )
-            observed = replace(observed, absent_seconds=now - self._absent[key][1])
+        observed = replace(
+            observed,
+            absent_seconds=self._absences.seconds(key, observed.absent_copy, now),
+            survivor_seconds=self._survivals.seconds(key, observed.survivor, now),
+        )
+        if observed.destination:
+            observed = replace(observed, others=self._others(key))
         # The limits need a call to an apiserver, so they are read only if the volume would grow.
         if record.spec.auto_grow and next_size(observed).size_bytes > record.spec.size_bytes:
             limits = await self._limits(record.spec.claim_namespace)
-            others = tuple(each for each in self._records.items() if each.metadata.name != key)
-            observed = replace(observed, limits=limits, others=others)
+            observed = replace(observed, limits=limits, others=self._others(key))
         decision = decide(observed)
         return replace(decision, requeue_after=_LIMITS_SECONDS) if observed.limits else decision
+
+    def _others(self, name: str) -> tuple[ReplicatedVolume, ...]:
+        return tuple(each for each in self._records.items() if each.metadata.name != name)
 
     async def _limits(self, namespace: str) -> tuple[str, ...]:
         """Return the maximum sizes that the namespace's LimitRanges set for claims."""
@@ -123,6 +148,7 @@ class ReplicatedVolumeController(Controller[str]):
             future_pods=future_pods,
             future_nodes=tuple(name for each in future_records for name in replication.current_nodes(each)),
             local_nodes=frozenset(self._local_nodes(own.pods)),
+            neighbors=tuple(pod for node in _second_node(record) for pod in cluster.pods_by_node.get(node)),
             has_quota=any(key.endswith("requests.storage") for each in quotas for key in each.spec.hard),
             is_wireguard=network is not None and network.spec.transport == cluster_network.WIREGUARD,
             new_id=f"{self._client.rng.getrandbits(44):011x}",
@@ -170,6 +196,37 @@ class ReplicatedVolumeController(Controller[str]):
 
     def _keys_of_pod(self, pod: core_pb2.Pod) -> list[str]:
         return [name for record in self._cluster.records_of(pod) for name in self._with_group(record)]
+
+    def _keys_of_neighbor(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> list[str]:
+        """Return the volumes for whose failover a pod takes or frees room, as it comes or goes."""
+        before, after = _room_of(old), _room_of(new)
+        if before == after:
+            return []
+        pod = new or old
+        assert pod is not None
+        found = self._by_second_node.get(pod.spec.node_name)
+        needs = held_by(pod)
+        # Most pods take nothing that a replacement needs, and a node may have hundreds of second copies.
+        if any(needs.requests) or needs.host_ports or needs.extended or pod.spec.HasField("affinity"):
+            return _names(found)
+        return _names(each for each in found if each.status.cannot_fail_over)
+
+    def _keys_of_moves(self, old: ReplicatedVolume | None, _new: ReplicatedVolume | None) -> list[str]:
+        if old is None or old.status.phase != replication.DEGRADED:
+            return []
+        return [name for record in self._moving.get(True) for name in self._with_group(record)]
+
+
+def _room_of(pod: core_pb2.Pod | None) -> tuple[str, int] | None:
+    """Return a value that changes when the pod takes or frees room on a node, or is resized."""
+    if pod is None or not pod.spec.node_name or not pods.is_active(pod):
+        return None
+    return pod.spec.node_name, pod.metadata.generation
+
+
+def _second_node(record: ReplicatedVolume) -> list[str]:
+    """Return the node of the second copy, if that is current."""
+    return [name for name in replication.current_nodes(record) if name != record.status.primary]
 
 
 def _names(records: Iterable[ReplicatedVolume]) -> list[str]:

@@ -18,9 +18,9 @@ import copy
 from dataclasses import replace
 
 from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
-from h9s.api.volumes import replication
+from h9s.api.volumes import blackouts, replication
 from h9s.api.volumes import replication_records as records
-from h9s.api.volumes.replication import CLOSED, CLOSING, CURRENT, OPEN, copy_on, peer_of
+from h9s.api.volumes.replication import CLOSED, CLOSING, CURRENT, NEW, OPEN, copy_on, peer_of
 from h9s.controllers.replication import placement
 from h9s.controllers.replication.observed import Member, ObservedVolume, is_broken
 
@@ -54,6 +54,15 @@ def _next_with_primary(
         changed = records.next_epoch(record)
         changed.status.successor = successor
         return changed
+
+    # A grant ends with its epoch, so no other step is taken while a survivor is to go on alone.
+    survivor = observed.survivor
+    if survivor is not None and seconds_until_promotion(observed) == 0:
+        is_granted = blackouts.grantee(record) == survivor.node_name
+        return record if is_granted else blackouts.granted(record, survivor.node_name)
+    if blackouts.grantee(record):
+        # The other machine has returned after all, and the survivor has to connect to it again.
+        return records.next_epoch(record)
 
     # Nothing was written to a volume without a file system, so it can begin again elsewhere.
     if not status.formatted and _is_first_copy_lost(observed, primary) and placement.best_node(observed):
@@ -104,9 +113,25 @@ def seconds_until_replacement(observed: ObservedVolume) -> float | None:
     if absent.node_name not in observed.nodes:
         return 0.0
     limit = replication.replace_after(observed.storage_class)
-    if is_broken(absent):
+    if is_broken(absent) or _is_move_stranded(observed, absent):
         limit = min(limit, _BROKEN_SECONDS)
     return max(limit - observed.absent_seconds, 0.0)
+
+
+def _is_move_stranded(observed: ObservedVolume, absent: VolumeCopy) -> bool:
+    """Return whether the node of a copy that never had the data is lost, while the node that has given way to
+    it is ready."""
+    if absent.state != NEW or not observed.is_silent(absent.node_name):
+        return False
+    return any(observed.is_ready(each.node_name) for each in observed.record.status.retired)
+
+
+def seconds_until_promotion(observed: ObservedVolume) -> float | None:
+    """Return in how many seconds the survivor of a blackout goes on alone, or None if none will."""
+    limit = observed.record.spec.promote_after_seconds
+    if not limit or observed.survivor is None:
+        return None
+    return max(limit - observed.survivor_seconds, 0.0)
 
 
 def _after_restore(observed: ObservedVolume) -> ReplicatedVolume:
@@ -182,6 +207,9 @@ def _with_peer(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy |
         # The primary must have let go of its last peer before it gets a new one.
         return _with_copy(observed) if record.status.link == CLOSED else record
     if _is_peer_needed(record, primary, peer):
+        return record
+    if peer.state == CURRENT and placement.would_wait_for_resync(observed):
+        # The new copy could not catch up yet, and the volume would have one current copy for longer.
         return record
     if _is_misplaced(observed, peer) or _is_overdue(observed, peer):
         return records.retired(record, peer.node_name, observed.now)

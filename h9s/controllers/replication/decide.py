@@ -10,17 +10,19 @@ A volume's *group* is the volume and its siblings: the other volumes that pods u
 from __future__ import annotations
 
 import copy
+import math
 from collections.abc import Iterator
 from dataclasses import replace
 
 from h9s._pb import api_pb2, core_pb2, meta_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import conditions
+from h9s.api.rules.persistent_volumes import promotion_errors
 from h9s.api.volumes import replication
 from h9s.api.volumes.replication import CURRENT, PROVISIONER, UNAVAILABLE, current_nodes
 from h9s.client import operations
 from h9s.controllers.decision import Decision, EventNote, first_batch
-from h9s.controllers.replication import copies, placement, sizes
+from h9s.controllers.replication import copies, failover, placement, sizes
 from h9s.controllers.replication.observed import ObservedVolume
 from h9s.controllers.replication.summary import growth_obstacle, seconds_until_advice, summary
 from h9s.controllers.volumes import new_replicated_volumes
@@ -47,22 +49,26 @@ def decide(observed: ObservedVolume) -> Decision:
 
     # All the rest follows from the new record, and is written in the same commit.
     after = replace(observed, record=record)
-    record.status.phase, record.status.message = summary(after)
+    record.status.phase, record.status.message, record.status.cannot_fail_over = summary(after)
     record.status.cannot_grow = bool(growth_obstacle(after, record.status.phase))
     changes, notes = list(_volume_changes(after)), []
-    # A record from a backup does not know where the volume is, so it evicts no pod.
+    # A record from a backup does not know where the volume is, so it changes no pod.
     if not record.status.restored:
         for pod in first_batch([pod for pod in observed.pods if _has_to_go(after, pod)]):
             message = f"the volume of claim {record.spec.claim_name} moves to node {_goal(after)}"
             changes += _evict(after, pod, message)
             notes.append(EventNote(pod, "Warning", "VolumeMoved", message))
+        for pod in first_batch([pod for pod in observed.pods if _needs_toleration(after, pod)]):
+            message = f"it tolerates disk pressure, to reach the volume of claim {record.spec.claim_name}"
+            changes.append(operations.update(failover.tolerating_disk_pressure(pod)))
+            notes.append(EventNote(pod, "Normal", "FollowsVolume", message))
     own_changes = operations_to(old, record)
     if changes and not own_changes:
         # This writes nothing, but makes the commit fail if the record has changed.
         own_changes = (operations.unchanged(old),)
 
     # Come back when time alone changes the decision.
-    waits = [copies.seconds_until_replacement(observed)]
+    waits = [copies.seconds_until_replacement(observed), copies.seconds_until_promotion(observed)]
     if record.status.phase == UNAVAILABLE:
         waits.append(seconds_until_advice(after))
     # A wait of 0 is over, and this decision has taken it into account.
@@ -111,6 +117,7 @@ def _with_spec(observed: ObservedVolume) -> ReplicatedVolume:
     group = [each.record for each in observed.group]
     spec.group = min(each.metadata.name for each in group) if observed.siblings else ""
     spec.resync_bytes_per_second = replication.resync_rate(observed.storage_class)
+    spec.promote_after_seconds = _promote_after_seconds(observed.storage_class)
     spec.size_bytes = sizes.next_size(observed).size_bytes
     if (claim := observed.claim) is not None:
         spec.claim_namespace, spec.claim_name = claim.metadata.namespace, claim.metadata.name
@@ -121,6 +128,14 @@ def _with_spec(observed: ObservedVolume) -> ReplicatedVolume:
     if spec.node_name and record.status.copies and _is_move_over(observed):
         spec.node_name = ""
     return record
+
+
+def _promote_after_seconds(storage_class: volumes_pb2.StorageClass) -> int:
+    """Return the delay of the class, or 0. An apiserver of 0.4.0 stores any text as the delay, and one that
+    is not valid promotes nothing."""
+    if promotion_errors(storage_class):
+        return 0
+    return math.ceil(replication.promote_after(storage_class))
 
 
 def _is_move_over(observed: ObservedVolume) -> bool:
@@ -163,7 +178,7 @@ def _volume_changes(observed: ObservedVolume) -> Iterator[api_pb2.Operation]:
         condition = meta_pb2.Condition(
             type=replication.CONDITION,
             status=str(status.phase == replication.REPLICATED),
-            reason=status.phase,
+            reason=replication.shown_phase(observed.record),
             message=status.message,
         )
         conditions.set_condition(claim.status.conditions, condition, observed.now)
@@ -200,6 +215,10 @@ def _has_to_go(observed: ObservedVolume, pod: core_pb2.Pod) -> bool:
     destination = _reachable_destination(observed)
     is_in_the_way = bool(destination) and pod.spec.node_name not in ("", destination)
     return is_in_the_way and not pod.metadata.HasField("deletion_timestamp")
+
+
+def _needs_toleration(observed: ObservedVolume, pod: core_pb2.Pod) -> bool:
+    return failover.is_kept_out_by_disk_pressure(observed, pod) and not _has_to_go(observed, pod)
 
 
 def _evict(observed: ObservedVolume, pod: core_pb2.Pod, message: str) -> list[api_pb2.Operation]:

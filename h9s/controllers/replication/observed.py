@@ -13,7 +13,7 @@ from h9s._pb import core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
 from h9s.api import conditions
 from h9s.api.cluster.components import NODE_SHUTDOWN, READY
-from h9s.api.volumes import replication
+from h9s.api.volumes import blackouts, replication
 from h9s.api.volumes.replication import CONNECTED, CURRENT
 
 
@@ -56,12 +56,16 @@ class ObservedVolume:
     #: The largest requests that the LimitRanges of the claim's namespace allow. This and `others` are filled
     #: in only while the volume wants to grow by itself.
     limits: tuple[str, ...] = ()
-    #: The records of all other volumes.
+    #: The records of all other volumes. This is also filled in while the volume is being moved.
     others: tuple[ReplicatedVolume, ...] = ()
     #: Whether the cluster's transport is WireGuard, which decides the addresses of copies.
     is_wireguard: bool = False
     #: For how long this controller has seen its `absent_copy`.
     absent_seconds: float = 0.0
+    #: For how long it has seen its `survivor`.
+    survivor_seconds: float = 0.0
+    #: The pods on the node of the second copy. This is filled in only while that copy is current.
+    neighbors: tuple[core_pb2.Pod, ...] = ()
     #: A random id, in case a copy is added.
     new_id: str = ""
     now: Timestamp = field(default_factory=Timestamp)
@@ -100,6 +104,14 @@ class ObservedVolume:
         if own is None or peer is None or peer.state == CURRENT:
             return None
         return peer if peer.failure or own.report.connection not in CONNECTED else None
+
+    @property
+    def survivor(self) -> VolumeCopy | None:
+        """The current copy that has returned from a blackout, while the other one's node stays silent."""
+        names = [each.node_name for each in self.record.status.copies]
+        ready = [name for name in names if self.is_ready(name)]
+        lost = [name for name in names if self.is_silent(name)]
+        return blackouts.survivor_of(self.record, lost[0], ready) if lost else None
 
 
 def is_broken(copy: VolumeCopy) -> bool:

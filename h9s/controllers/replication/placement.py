@@ -12,7 +12,7 @@ from ipaddress import IPv4Network
 from h9s._pb import core_pb2
 from h9s.api.nodes import device_files
 from h9s.api.volumes import replication
-from h9s.api.volumes.replication import CURRENT
+from h9s.api.volumes.replication import CONNECTED, CURRENT, DEGRADED, ESTABLISHED
 from h9s.controllers.cluster import ZONE_LABEL
 from h9s.controllers.replication.observed import ObservedVolume, is_broken
 from h9s.placement import filters, volume_matching
@@ -60,6 +60,28 @@ def wanted_nodes(observed: ObservedVolume) -> list[str]:
         return [able[0]] if able else []
     # While the volumes are in use on different nodes, no pod can have them together anyway.
     return _nodes_of_group(observed) if len(pod_nodes) <= 1 else []
+
+
+def would_wait_for_resync(observed: ObservedVolume) -> bool:
+    """Return whether a new copy on the destination of a move would have to wait for another volume. Each node
+    takes part in one resync at a time."""
+    record, destination = observed.record, observed.destination
+    if not destination:
+        return False
+    # The volumes of a group go one after the other, in an order that their pods do not change.
+    for sibling in observed.siblings:
+        is_earlier = sibling.record.metadata.name < record.metadata.name
+        if is_earlier and destination not in replication.current_nodes(sibling.record):
+            return True
+    for other in observed.others:
+        source = replication.copy_on(other, other.status.primary)
+        if source is None or other.status.phase != DEGRADED:
+            continue
+        is_resyncing = source.report.connection in CONNECTED - ESTABLISHED
+        shares_node = any(replication.copy_on(other, name) for name in (record.status.primary, destination))
+        if is_resyncing and shares_node:
+            return True
+    return False
 
 
 def suits_pods(observed: ObservedVolume, name: str) -> bool:

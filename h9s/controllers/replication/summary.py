@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterator
+from shlex import quote
+from typing import NamedTuple
 
 from h9s._pb.replication_pb2 import VolumeCopy
 from h9s.api.nodes.heartbeats import GIVE_UP_SECONDS, give_up_time
-from h9s.api.volumes import replication
+from h9s.api.volumes import blackouts, replication
 from h9s.api.volumes import replication_records as records
 from h9s.api.volumes.replication import (
     CONNECTED,
@@ -20,20 +23,30 @@ from h9s.api.volumes.replication import (
     UNAVAILABLE,
 )
 from h9s.controllers.decision import format_names
-from h9s.controllers.replication import copies, placement, sizes
+from h9s.controllers.replication import copies, failover, placement, sizes
 from h9s.controllers.replication.observed import ObservedVolume, is_broken
+from h9s.syntax.durations import human_duration
 from h9s.syntax.quantity import format_bytes
 
 
-def summary(observed: ObservedVolume) -> tuple[str, str]:
-    """Return the phase of the volume, and a message with everything that is wrong."""
+class Summary(NamedTuple):
+    """The fields of a record's status that are for people. The message has everything that is wrong."""
+
+    phase: str
+    message: str
+    cannot_fail_over: bool
+
+
+def summary(observed: ObservedVolume) -> Summary:
+    """Return the state of the volume."""
     status = observed.record.status
     phase, text = _phase(observed)
-    remarks = [text]
+    no_failover = _failover_obstacle(observed) if phase == REPLICATED else ""
+    remarks = [text, no_failover]
     if not (status.restored or phase == DELETING):
         for each in status.copies:
             if each.failure:
-                remarks.append(f"the copy on {each.node_name} has been abandoned: {each.failure}")
+                remarks.append(f"the copy on {each.node_name} has been abandoned: {records.failure_of(each)}")
             elif each.report.problem and observed.is_ready(each.node_name):
                 remarks.append(f"node {each.node_name}: {each.report.problem}")
         remarks.append(growth_obstacle(observed, phase))
@@ -42,7 +55,27 @@ def summary(observed: ObservedVolume) -> tuple[str, str]:
                 f"the copies differ in {format_bytes(differing)}: find the bad disk, then run "
                 f"{_command(observed, 'discard', ' --node NODE')}"
             )
-    return phase, "; ".join(filter(None, remarks))
+        remarks += _copies_set_aside(observed)
+    return Summary(phase, "; ".join(filter(None, remarks)), bool(no_failover))
+
+
+def _failover_obstacle(observed: ObservedVolume) -> str:
+    """Return why a volume with two current copies would stop if its primary failed, or ""."""
+    peer = replication.peer_of(observed.record, observed.record.status.primary)
+    assert peer is not None
+    why = failover.obstacle(observed, peer.node_name)
+    return why and f"it could not fail over to {peer.node_name}: {why}"
+
+
+def _copies_set_aside(observed: ObservedVolume) -> Iterator[str]:
+    """Yield a remark for each copy of the volume that a node keeps for a person."""
+    for name, node in sorted(observed.nodes.items()):
+        for folder, volume in replication.folders_set_aside(node).items():
+            if volume == observed.record.metadata.name:
+                yield (
+                    f"{name} has set an earlier copy aside, which may have writes that the volume lacks: "
+                    f"save what you need from its ext4 image `data`, then run `rm -r {quote(folder)}` there"
+                )
 
 
 def growth_obstacle(observed: ObservedVolume, phase: str) -> str:
@@ -53,8 +86,8 @@ def growth_obstacle(observed: ObservedVolume, phase: str) -> str:
 
 
 def seconds_until_advice(observed: ObservedVolume) -> int:
-    """Return the seconds until the message may advise to promote a copy. A promotion may lose writes, so it
-    is not advised while one of the volume's nodes has only just left or returned."""
+    """Return the seconds until the message may advise to promote a copy that is stale. That loses writes, so
+    it is not advised while one of the volume's nodes has only just left or returned."""
     nodes = (observed.nodes.get(each.node_name) for each in observed.record.status.copies)
     return max([0, *(give_up_time(node) - observed.now.seconds for node in nodes if node)])
 
@@ -125,6 +158,9 @@ def _is_replicating(observed: ObservedVolume, peer: VolumeCopy) -> bool:
 
 def _way_out(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | None) -> str:
     """Return what a person can do instead of waiting for a copy."""
+    if peer is not None and (survivor := observed.survivor) is not None:
+        lost = primary if survivor.node_name == peer.node_name else peer
+        return _way_out_of_blackout(observed, survivor.node_name, lost.node_name)
     if seconds_until_advice(observed):
         return f"check again after {GIVE_UP_SECONDS // 60} minutes for a way to continue without it"
     advice = f"see {_command(observed, 'promote')}"
@@ -136,6 +172,14 @@ def _way_out(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | N
     return f"{advice}; for all volumes of {lost.node_name}, see {records.promote_all_command(lost.node_name)}"
 
 
+def _way_out_of_blackout(observed: ObservedVolume, survivor: str, lost: str) -> str:
+    """Return how a current survivor goes on alone. The risk is small, so this is said at once."""
+    step = f"make sure that {lost} is off, and run {records.promote_all_command(lost)}"
+    if seconds := observed.record.spec.promote_after_seconds:
+        step = f"for the automatic promotion of {survivor}, {human_duration(seconds)} after its return"
+    return f"{step}. {blackouts.RISK}"
+
+
 def _hindrance_of_pods(observed: ObservedVolume) -> str:
     """Return what may keep pods from running although both copies are current, or "" if nothing does."""
     status = observed.record.status
@@ -143,9 +187,8 @@ def _hindrance_of_pods(observed: ObservedVolume) -> str:
         return (
             f"{status.primary} is not ready, but still has the volume: repair that machine, or power it off"
         )
-    for each in status.copies:
-        if each.node_name in observed.nodes and not placement.suits_pods(observed, each.node_name):
-            return f"a taint, a node selector or a local volume keeps its pods from {each.node_name}"
+    if not placement.suits_pods(observed, status.primary):
+        return f"a taint, a node selector or a local volume keeps its pods from {status.primary}"
     return ""
 
 
@@ -153,7 +196,8 @@ def _about_peer(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy 
     """Return why the second copy of a degraded volume is not current."""
     if peer is None or peer.failure:
         return _without_node(observed, "no other node can store one") or "a new one is about to be created"
-    if primary.report.connection in CONNECTED:
+    # The primary's report is out of date for a while when its peer is lost.
+    if primary.report.connection in CONNECTED and observed.is_ready(peer.node_name):
         doing = "is waiting for its turn to catch up" if peer.report.waiting else "is catching up"
         return f"the one on {peer.node_name} {doing}"
     if peer.state == CURRENT or not observed.is_ready(peer.node_name):

@@ -15,7 +15,7 @@ from dataclasses import replace
 from h9s._pb import core_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.objects import controller_of
-from h9s.api.volumes import host_folders, replication, snapshots, storage
+from h9s.api.volumes import host_folders, one_copy_moves, replication, snapshots, storage
 from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
@@ -141,7 +141,9 @@ def _start_switch(state: RestoreState, record: ReplicatedVolume) -> Decision:
     asked = copy.deepcopy(record)
     asked.spec.node_name = restore.status.node_name
     asked.metadata.annotations[snapshots.SWITCHED_BY] = restore.metadata.uid
-    return Decision((operations.update(asked), *advance(restore, snapshots.SWITCHING).operations))
+    risk = one_copy_moves.warning(group, restore.status.node_name)
+    switching = advance(restore, snapshots.SWITCHING, message=risk)
+    return Decision((operations.update(asked), *switching.operations))
 
 
 def follow_switch(state: RestoreState) -> Decision:

@@ -18,6 +18,7 @@ from typing import NoReturn
 from h9s._pb import core_pb2, meta_pb2
 from h9s.api.cluster.components import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE
 from h9s.api.objects import controller_of
+from h9s.api.volumes import replication
 from h9s.api.workloads import pods
 from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within, time_limit
@@ -36,6 +37,7 @@ from h9s.kubelet.settings.eviction import RESOURCE_SIGNALS, Signal
 from h9s.kubelet.volumes.empty_dirs import EmptyDirs
 from h9s.placement import taints
 from h9s.placement.pod_requirements import requirements_of
+from h9s.syntax.durations import human_duration
 
 logger = logging.getLogger(__name__)
 
@@ -57,6 +59,9 @@ _SETTLE_SECONDS = {MEMORY_PRESSURE: 1.0, DISK_PRESSURE: 15.0, PID_PRESSURE: 1.0}
 #: How long a new pod is held back before it is evicted: the time grows with each pod that its owner loses,
 #: because the replacement may be sent to this node again.
 _BACKOFF = BackoffPolicy(initial=10.0, maximum=300.0)
+#: How long nothing must have been short before the condition says that it will end. A level that wavers
+#: around its threshold must not rewrite the Node each time.
+_EASED_SECONDS = 3.0
 #: A goal that no disk reaches, so that everything is freed.
 _ALL_BYTES = 1 << 62
 
@@ -103,6 +108,8 @@ class EvictionManager:
         self._has_read = {condition: asyncio.Event() for condition in SIGNALS}
         #: For each condition that holds: what was short at its start, and when something was last short.
         self._pressure: dict[str, tuple[str, float]] = {}
+        #: The conditions that still hold although nothing is short any more.
+        self._easing: set[str] = set()
         #: For each condition that holds: how many pods each owner has lost to it. The owner's next pods wait
         #: until the condition has ended.
         self._losses = {condition: Counter[str]() for condition in SIGNALS}
@@ -119,12 +126,15 @@ class EvictionManager:
         """Return the node's pressure conditions."""
         found = []
         for condition, (bad, good) in _STATES.items():
+            state = meta_pb2.Condition(type=condition, status="False", reason=f"KubeletHas{good}")
             if condition in self._pressure:
-                status, reason = "True", f"KubeletHas{bad}"
-                message, _ = self._pressure[condition]
-            else:
-                status, reason, message = "False", f"KubeletHas{good}", ""
-            found.append(meta_pb2.Condition(type=condition, status=status, reason=reason, message=message))
+                state.status, state.reason = "True", f"KubeletHas{bad}"
+                state.message, _ = self._pressure[condition]
+            if condition in self._easing:
+                delay = human_duration(self._policy.transition_seconds)
+                state.message = f"enough is available again, and {condition} ends {delay} after the shortage"
+                state.details.is_easing = True
+            found.append(state)
         return found
 
     def admit(self, pod: core_pb2.Pod, waited: float) -> Waiting | None:
@@ -132,7 +142,8 @@ class EvictionManager:
         all limits from now on.
 
         A pod that has `waited` long enough is evicted, so that its owner can try another node. The pod of a
-        DaemonSet, or one without an owner, goes on waiting.
+        DaemonSet, or one without an owner, goes on waiting. A pod that follows its replicated volume has no
+        other node, so it starts instead.
         """
         uid, owner = pod.metadata.uid, controller_of(pod)
         for condition, (message, _) in self._pressure.items():
@@ -142,6 +153,11 @@ class EvictionManager:
             # owner has lost a pod to this condition.
             if pods.is_critical(pod) or not (taint or losses):
                 continue
+            follows_volume = not taint and replication.FOLLOWS_VOLUME in pod.metadata.annotations
+            if condition == DISK_PRESSURE and follows_volume:
+                if waited >= _BACKOFF.delay(losses):
+                    continue
+                return Waiting(condition, f"The node has just evicted a pod like it. {message}.")
             why = Waiting(condition, f"The node had condition: [{condition}]. {message}.")
             if owner is not None and owner.kind != "DaemonSet" and waited >= _BACKOFF.delay(losses + 1):
                 self._evict(self._workers[uid], pod, Eviction(why.message, is_disruption=True), condition)
@@ -181,18 +197,25 @@ class EvictionManager:
         if short:
             message = pressure[0] if pressure else decisions.shortage(short[0], self.reading.levels[short[0]])
             self._pressure[condition] = (message, now)
+            if condition in self._easing:
+                self._easing.remove(condition)
+                self._on_change()
             if not pressure:
                 logger.warning("%s: %s", condition, message)
                 self._context.recorder.record(self._context.node, "Warning", f"NodeHas{bad}", message)
                 self._on_change()
         elif pressure and now - pressure[1] >= self._policy.transition_seconds:
             del self._pressure[condition]
+            self._easing.discard(condition)
             self._losses[condition].clear()
             self._victims[condition].clear()
             logger.info("%s has ended", condition)
             self._context.recorder.record(
                 self._context.node, "Normal", f"NodeHas{good}", f"{condition} has ended"
             )
+            self._on_change()
+        elif pressure and now - pressure[1] >= _EASED_SECONDS and condition not in self._easing:
+            self._easing.add(condition)
             self._on_change()
 
     async def run(self) -> NoReturn:

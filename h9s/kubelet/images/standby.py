@@ -77,6 +77,12 @@ class StandbyImages:
         """Return the engine's ids of the standby images that it has."""
         return {each.image_id for each in self._entries.values() if each.image_id}
 
+    def ids_to_keep(self) -> set[str]:
+        """Return those of `ids` that stay even if the node is short of disk. Their pods have a replicated
+        volume, so no other node could take them over, and a full disk has no room for a pull."""
+        kept = (each for each in self._entries.values() if each.wanted.follows_volume)
+        return {each.image_id for each in kept if each.image_id}
+
     def entries(self, pin: Key) -> list[PinnedImage]:
         """Return what the node keeps for this ImagePin."""
         wanted = (each.wanted for each in self._entries.values())

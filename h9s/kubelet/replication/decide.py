@@ -1,8 +1,9 @@
 """Decides a node's next step for one replicated volume, and the verdict of its fence handler. Pure.
 
 The invariant: only the primary that the record names confirms writes, and no copy that has missed a confirmed
-write is promoted, unless a person forces it. `h9s.api.volumes.replication_records` has the rules of the
-record that keep this true. A node adds three of its own:
+write is promoted, unless a person forces it or the volume's class accepts the risk of a blackout.
+`h9s.api.volumes.replication_records` has the rules of the record that keep this true. A node adds three of
+its own:
 
 - It notes a record on its disk before it acts on it, and never acts on an older one. So the copies can
   correct a record that has come back with a backup.
@@ -39,7 +40,7 @@ from typing import NamedTuple, TypeAlias
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.replication_pb2 import CopyReport, RememberedStatus, ReplicatedVolume, VolumeCopy
-from h9s.api.volumes import replication
+from h9s.api.volumes import blackouts, replication
 from h9s.api.volumes import replication_records as records
 from h9s.api.volumes.replication import (
     CLOSED,
@@ -227,7 +228,9 @@ def _use_copy(seen: Observed, record: ReplicatedVolume, own: VolumeCopy, group: 
     is_ruled_out = record.status.link == CLOSED or attachment.endpoints != endpoints_of(record)
     if is_ruled_out and seen.device.connection != STAND_ALONE:
         return Step.DISCONNECT
-    if record.status.primary == seen.node:
+    if blackouts.grantee(record) == seen.node:
+        action = _go_on_alone(seen, record)
+    elif record.status.primary == seen.node:
         action = _lead(seen, record, attachment)
     else:
         action = _follow(seen, record, own, group)
@@ -252,6 +255,15 @@ def may_remove(seen: Observed, record: ReplicatedVolume) -> bool:
     # The record wants a new copy on this node, and a node uses only one copy of each volume.
     is_in_the_way = copy_on(record, seen.node) is not None
     return record.spec.released or has_two_successors or is_in_the_way
+
+
+def worth_setting_aside(seen: Observed, record: ReplicatedVolume) -> VolumeCopy | None:
+    """Return the node's retired copy if REMOVE leaves its files for a person. That is a copy from before a
+    rollback of the disk, or one that was outlived, unless the volume is released."""
+    for each in record.status.retired:
+        if each.id == seen.copy_id and each.failure == records.ROLLED_BACK and not record.spec.released:
+            return each
+    return None
 
 
 def is_noted(seen: Observed, record: ReplicatedVolume) -> bool:
@@ -312,6 +324,20 @@ def _connect(seen: Observed, record: ReplicatedVolume) -> Step | None:
     peer = peer_of(record, seen.node)
     is_wanted = record.status.link == OPEN and peer is not None and peer.public_key
     return Step.CONNECT if is_wanted and seen.device.connection == STAND_ALONE else None
+
+
+def _go_on_alone(seen: Observed, record: ReplicatedVolume) -> Action:
+    """Return the next action of the survivor of a blackout that the controller wants promoted.
+
+    The other machine may be returning at this moment, and its data may begin to overwrite this copy. So the
+    node disconnects before it looks at its disk. It does not connect again while the grant lasts.
+    """
+    if not is_disconnected(seen):
+        return Step.DISCONNECT
+    if seen.device.disk not in blackouts.WHOLE:
+        return None
+    changed = blackouts.gone_on_alone(record, seen.node, seen.now)
+    return _commit(changed, f"{seen.node} goes on without the other copy, which will be set aside")
 
 
 # -- the recorded primary
@@ -477,7 +503,25 @@ def _follow(seen: Observed, record: ReplicatedVolume, own: VolumeCopy, group: Se
     # The record must stop saying that the primary is alone before this copy can get any write.
     if record.status.link != OPEN and record.status.primary in current_nodes(record):
         return _commit(records.with_link(record, OPEN))
-    return _connect(seen, record)
+    return None if could_be_left_behind(seen, record, own) else _connect(seen, record)
+
+
+def could_be_left_behind(seen: Observed, record: ReplicatedVolume, own: VolumeCopy) -> bool:
+    """Return whether a connection could cost a copy writes, while it may still be promoted as a survivor.
+
+    A frozen primary that meets a peer in a new attachment confirms its pending writes without that peer, and
+    without asking the fence handler. So such a peer waits until it is recorded as stale, or until the primary
+    has reported that it was attached anew too.
+    """
+    assert seen.attachment is not None
+    if not record.spec.promote_after_seconds or is_proven(seen, record):
+        return False
+    # Until the node has reported this attachment, a commit that calls the copy current may still arrive.
+    if own.report.attachment != seen.attachment.id:
+        return True
+    primary = peer_of(record, seen.node)
+    may_survive = own.state == CURRENT and bool(own.attachment)
+    return may_survive and primary is not None and replication.is_proven(primary)
 
 
 def may_have_asked_to_lead(seen: Observed, record: ReplicatedVolume, own: VolumeCopy) -> bool:

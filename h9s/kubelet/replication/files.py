@@ -5,6 +5,8 @@
     replicated/copies/VOLUME.ID/note   a CopyNote, twice; overwritten in place, which needs no free space
     replicated/mounts/VOLUME/data      on the primary: what pods mount
     replicated/set-aside/VOLUME.ID     a copy from before a rollback, which only a person removes
+    replicated/set-aside/VOLUME.ID-after-blackout   likewise, a copy that the other one has outlived
+    replicated/spare                   holds room for a failover to a disk that is full
     replicated/counter.json            see `rollbacks`
 
 A CopyNote has the copy's id, its private key, and the last record that the node has acted on.
@@ -43,12 +45,16 @@ from h9s.files.durable import PRIVATE, sync_paths
 #: because some databases refuse to start in a folder that contains `lost+found`.
 DATA = "data"
 SET_ASIDE = "set-aside"
+#: How the name of a folder in `SET_ASIDE` ends if the disk was not rolled back.
+OUTLIVED = "-after-blackout"
 MIB = 1 << 20
 BLOCK_BYTES = 4096
 #: How the name of a snapshot's store begins.
 SNAPSHOT = "snapshot-"
 
 _SMALLEST_STORE_BYTES = 64 * MIB
+#: This is enough to mount volumes and to start their pods from images that the node has.
+SPARE_BYTES = 128 * MIB
 _SLOT_BYTES = 64 << 10
 #: Each of the two slots of a note begins with `_FORMAT`, the length of the CopyNote, and its checksum.
 _HEADER = struct.Struct(">8sII")
@@ -175,11 +181,31 @@ class CopyFiles:
         if presence.exists(folder):
             shutil.rmtree(folder.rename(self.free_scratch(folder.name)))
 
-    def set_aside(self, folder: Path) -> None:
+    def set_aside(self, folder: Path, *, is_outlived: bool = False) -> None:
         """Take a copy out of use like `remove`, but keep its files."""
         if presence.exists(folder):
             (self.root / SET_ASIDE).mkdir(exist_ok=True)
-            folder.rename(self.root / SET_ASIDE / folder.name)
+            name = folder.name + OUTLIVED if is_outlived else folder.name
+            folder.rename(self.root / SET_ASIDE / name)
+
+    def folders_set_aside(self) -> list[Path]:
+        """Return the folders of the copies that `set_aside` has kept."""
+        return sorted(self.root.glob(f"{SET_ASIDE}/*"))
+
+    def tend_spare(self, *, is_needed: bool) -> None:
+        """Hold the spare room if the disk can afford it, or give it back if no copy needs it."""
+        spare = self.root / "spare"
+        with self._allocating:
+            if not is_needed:
+                spare.unlink(missing_ok=True)
+            elif self.free_bytes() >= SPARE_BYTES and not (spare.exists() and spare.stat().st_size):
+                _extend(spare, SPARE_BYTES, os.O_CREAT)
+
+    def use_spare(self) -> None:
+        """Free the spare room if the disk has less than that left."""
+        disk = os.statvfs(self.root)
+        if disk.f_bavail * disk.f_frsize < SPARE_BYTES:
+            (self.root / "spare").unlink(missing_ok=True)
 
     def clear_scratch(self) -> None:
         """Remove what a crash has left of copies that were being made or removed."""

@@ -164,6 +164,8 @@ class ReplicationHost:
                 raise drbd.StepError(self._fence_problem)
         elif step is Step.ATTACH:
             await self._install_helper()
+        elif step is Step.MOUNT:
+            await asyncio.to_thread(self._store.use_spare)
         elif step is Step.CONNECT and not await is_set_within(self._firewall_applied, 5 * _RETRY_SECONDS):
             raise drbd.StepError("its port is not protected by nftables: see the howbelet's log")
 
@@ -210,6 +212,10 @@ class ReplicationHost:
         if not self.is_usable.is_set() and (problem := support.problem()):
             return Offer(problem)
         try:
+            self._store.tend_spare(is_needed=bool(own_ports))
+        except OSError as error:
+            logger.debug("no room is held for a failover: %s", error)
+        try:
             free = self._store.free_bytes(without_snapshots=True) // MIB
         except OSError as error:
             return Offer(f"its disk cannot be measured: {error.strerror}")
@@ -219,7 +225,9 @@ class ReplicationHost:
             each for each in drbd.minors() if each in replication.PORTS and each not in own_ports
         )
         folders = sorted(str(each) for each in (*self._unreadable, *unknown) if os.path.exists(each))
-        return Offer("", (free >> dropped << dropped) * MIB, tuple(foreign), tuple(folders))
+        set_aside = tuple(map(str, self._store.folders_set_aside()))
+        room = (free >> dropped << dropped) * MIB
+        return Offer("", room, tuple(foreign), tuple(folders), set_aside=set_aside)
 
     def _has_helper_changed(self) -> bool:
         """Return whether the kernel's helper was replaced, or its right to run has changed, since the last

@@ -16,7 +16,6 @@ from typing import Any
 
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
 from h9s.api.volumes.replication import CURRENT, copy_on, peer_of
-from h9s.api.volumes.replication_records import ROLLED_BACK
 from h9s.kubelet.replication import decide, drbd, fencing, files, metadata, upkeep
 from h9s.kubelet.replication.block_devices import DeviceStack, remove_attachment, save_attachment
 from h9s.kubelet.replication.drbd import StepError, run
@@ -110,13 +109,10 @@ class LocalCopy:
                 await self._measure()
             case Step.REMOVE:
                 await stack.remove_devices()
-                failures = [each.failure for each in record.status.retired if each.id == seen.copy_id]
-                # A copy from before a rollback of the disk is left for a person, unless the volume is
-                # released.
-                is_kept = ROLLED_BACK in failures and not record.spec.released
-                await asyncio.to_thread(
-                    self._store.set_aside if is_kept else self._store.remove, stack.folder
-                )
+                if (kept := decide.worth_setting_aside(seen, record)) is not None:
+                    await asyncio.to_thread(self._store.set_aside, stack.folder, is_outlived=kept.outlived)
+                else:
+                    await asyncio.to_thread(self._store.remove, stack.folder)
                 self.files, self.damage = None, ""
             case Step.ATTACH:
                 await self._attach(seen.copy_id, record.spec.resync_bytes_per_second)

@@ -31,7 +31,9 @@ def clone_findings(files: MachineFiles, *, clock: Clock) -> list[Verdict]:
 
 def _set_aside(files: MachineFiles) -> Iterator[Verdict]:
     layout = files.layout
-    old = list(copies.CopyFiles(layout.data(HOWBELET)).root.glob(copies.SET_ASIDE))
+    # A copy that was outlived is reported with its volume.
+    folders = copies.CopyFiles(layout.data(HOWBELET)).folders_set_aside()
+    old = [each for each in folders if not each.name.endswith(copies.OUTLIVED)]
     if files.apiserver is not None:
         old += sorted(files.apiserver.data_dir.glob(f"{SET_ASIDE}/*{ROLLED_BACK}"))
     if old:

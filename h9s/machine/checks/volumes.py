@@ -17,7 +17,7 @@ from h9s.diagnosis.verdict import Verdict, warning
 def volume_findings(nodes: Sequence[Node], snapshot: Snapshot) -> list[Verdict]:
     """Return the findings about volumes. All are warnings, since a single copy may be intended. Raises
     UnreadError."""
-    return [*_only_copies(nodes, snapshot), *_offers(nodes, is_used=_uses_replication(snapshot))]
+    return [*_only_copies(nodes, snapshot), *_offers(nodes, snapshot)]
 
 
 def _only_copies(nodes: Sequence[Node], snapshot: Snapshot) -> Iterator[Verdict]:
@@ -52,9 +52,11 @@ def _uses_replication(snapshot: Snapshot) -> bool:
     return bool(snapshot.find(ReplicatedVolume)) or replication.PROVISIONER in used
 
 
-def _offers(nodes: Sequence[Node], *, is_used: bool) -> Iterator[Verdict]:
-    """Yield the problems that nodes report with replicated volumes. Unless the cluster uses such volumes
-    (`is_used`), only copies that belong to no volume count."""
+def _offers(nodes: Sequence[Node], snapshot: Snapshot) -> Iterator[Verdict]:
+    """Yield the problems that nodes report with replicated volumes. Unless the cluster uses such volumes,
+    only copies that belong to no volume count."""
+    is_used = _uses_replication(snapshot)
+    volumes = {each.metadata.name for each in snapshot.find(ReplicatedVolume)}
     for node in nodes:
         # A node's offer is what it says about its ability to store copies.
         name, offer = node.metadata.name, replication.offer_of(node)
@@ -66,8 +68,11 @@ def _offers(nodes: Sequence[Node], *, is_used: bool) -> Iterator[Verdict]:
                 "peers"
             )
             yield warning(cause, offer.fence_problem)
-        if offer.unknown:
+        # A copy that was set aside is reported with its volume, for as long as that exists.
+        set_aside = replication.folders_set_aside(node)
+        left = [folder for folder, volume in set_aside.items() if volume not in volumes]
+        if unknown := [*offer.unknown, *left]:
             yield warning(
-                f"{name} has copies that belong to no volume: {', '.join(offer.unknown)}",
+                f"{name} has copies that belong to no volume: {', '.join(unknown)}",
                 "the file `data` in their folders is an ext4 image: save what you need, then delete them",
             )

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from h9s._pb import replication_pb2, volumes_pb2
-from h9s.api.volumes import storage
+from h9s.api.volumes import replication, storage
 from h9s.presentation import volume_copies
 from h9s.presentation.columns.column import AGE, NAME, NONE, UNSET, Column, joined
 from h9s.syntax.quantity import format_bytes
@@ -87,7 +87,7 @@ COLUMNS: dict[type[Any], tuple[Column, ...]] = {
         NAME,
         Column("Claim", volume_copies.claim_of),
         Column("Size", lambda record: format_bytes(record.status.size_bytes or record.spec.size_bytes)),
-        Column("Status", lambda record: record.status.phase or NONE),
+        Column("Status", lambda record: replication.shown_phase(record) if record.status.phase else NONE),
         Column("Recorded Copies", volume_copies.copies_of),
         AGE,
         Column("Port", lambda record: record.spec.port, wide=True, type="integer"),

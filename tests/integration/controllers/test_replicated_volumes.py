@@ -152,7 +152,7 @@ async def test_a_copy_goes_to_the_only_node_that_its_pod_selects(machines):
     await machines.add("n3")
     await plane.apply(workload("tied", "a") + "      nodeSelector: {kubernetes.io/hostname: n3}")
     await machines.until_pods_on("n3")
-    await machines.until_said("a node selector or a local volume keeps its pods from n1")
+    await machines.until_said("it could not fail over to n1: pod tied-0 cannot run there (didn")
 
 
 async def test_a_taint_that_would_keep_a_pod_from_the_second_copy_is_named(machines):
@@ -161,7 +161,42 @@ async def test_a_taint_that_would_keep_a_pod_from_the_second_copy_is_named(machi
     await plane.apply(claim("a") + workload("db", "a"))
     await machines.until_on("a", "n1", "n2")
     await plane.edit(core_pb2.Node, "n2", lambda node: node.spec.taints.add(key="own", effect="NoSchedule"))
-    await machines.until_said("keeps its pods from n2")
+    await machines.until_said("not fail over to n2: pod db-0 cannot run there (untolerated taint own")
+    assert conditions.get(plane.get(Claim, "a").status.conditions, "Replicated").reason == "NoFailover"
+
+
+async def test_a_pod_that_takes_the_room_for_a_failover_is_noticed_as_it_comes_and_goes(machines):
+    plane = machines.plane
+    port = '"app:v1", ports: [{containerPort: 80, hostPort: 80}]'
+    await machines.add("n2")
+    await plane.apply(claim("a") + workload("db", "a").replace('"app:v1"', port))
+    await machines.until_on("a", "n1", "n2")
+    await machines.until_pods_on("n1")
+    (rival,) = await plane.apply(workload("rival").replace('"app:v1"', port))
+    await machines.until_said("not fail over to n2: pod db-0 cannot run there (host port 80/TCP is taken)")
+    assert machines.record("a").status.cannot_fail_over
+    await plane.client.delete(type(rival), "rival", "default")
+    await plane.until(lambda: not machines.record("a").status.cannot_fail_over)
+
+
+async def test_a_pod_follows_its_volume_to_a_node_that_is_low_on_disk(machines):
+    plane = machines.plane
+    await machines.add("n2")
+    await plane.apply(claim("a") + workload("db", "a"))
+    await machines.until_on("a", "n1", "n2")
+    await machines.until_pods_on("n1")
+    node = await plane.client.get(core_pb2.Node, "n2")
+    node.metadata.resource_version = ""
+    node.status.conditions.add(type="DiskPressure", status="True")
+    await plane.client.update_status(node)
+    await plane.until(lambda: plane.get(core_pb2.Node, "n2", "").spec.taints)
+    await plane.until_quiet(seconds=0.3)
+    assert not machines.record("a").status.message
+
+    machines.dead.add("n1")
+    await plane.silence("n1")
+    await machines.until_pods_on("n2")
+    assert replication.FOLLOWS_VOLUME in plane.running()[0].metadata.annotations
 
 
 async def test_a_node_that_went_back_to_an_earlier_version_gets_no_copy(machines):

@@ -32,9 +32,8 @@ def store(cluster: FakeCluster, record: ReplicatedVolume, ready: str = "n1 n2", 
         node.metadata.annotations[replication.NODE_OFFER] = Offer(free_bytes=2**33).annotation()
         node.metadata.labels["kubernetes.io/hostname"] = name
         node.status.conditions[0].last_transition_time.seconds = now.seconds - ago
-    phase, message = record.status.phase, record.status.message = summary(
-        ObservedVolume(record, nodes, now=now)
-    )
+    phase, message, _ = summary(ObservedVolume(record, nodes, now=now))
+    record.status.phase, record.status.message = phase, message
     db, notes = bound_claim("db", "replicated"), bound_claim("notes", "local-path")
     db.status.conditions.add(
         type="Replicated", status=str(phase == "Replicated"), reason=phase, message=message

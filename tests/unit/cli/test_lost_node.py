@@ -48,7 +48,7 @@ def store_all(cluster: FakeCluster, **volumes: ReplicatedVolume) -> None:
         cluster.put(node)
     for name, record in volumes.items():
         record.metadata.name = record.spec.claim_namespace = name
-        record.status.phase, record.status.message = summary(ObservedVolume(record, nodes))
+        record.status.phase, record.status.message, _ = summary(ObservedVolume(record, nodes))
         cluster.put(record)
 
 
@@ -158,7 +158,7 @@ def notified(cluster: FakeCluster) -> list[tuple[str, bool]]:
 def test_a_node_has_ten_minutes_before_anybody_advises_to_give_up_its_copy(
     cluster, howbectl, ago, is_advised
 ):
-    store(cluster, former_primary(), ready="n2", ago=ago)
+    store(cluster, stale_record(), ready="n2", ago=ago)
     assert "1 replicated volume cannot start" in howbectl("why node n1").stdout
     for line in ("why node n1", "why pvc db", "why", "volume describe db"):
         assert ("volume promote" in howbectl(line).stdout) == is_advised
@@ -166,8 +166,28 @@ def test_a_node_has_ten_minutes_before_anybody_advises_to_give_up_its_copy(
     assert notified(cluster) == [("Node n1/volumes", True)] * is_advised
 
 
+@pytest.mark.parametrize(
+    "record", [former_primary(), disconnected_record("n2", "rebooted")], ids=["n2", "n1"]
+)
+def test_a_current_survivor_is_advised_at_once_with_its_risk(cluster, howbectl, record):
+    store(cluster, record, ready="n2", ago=4)
+    for line in ("why node n1", "why pvc db", "why", "volume describe db"):
+        said = howbectl(line).stdout
+        assert COMMAND in said
+        assert "only if its own disk refused that write" in said
+
+
+def test_nobody_is_asked_to_promote_what_its_class_promotes(cluster, howbectl):
+    record = former_primary()
+    record.spec.promote_after_seconds = 30
+    store(cluster, record, ready="n2", ago=4)
+    assert "the automatic promotion of n2, 30s after its return" in howbectl("why pvc db").stdout
+    assert "promoted automatically" in howbectl("why node n1").stdout
+    assert "volume promote" not in howbectl("why").stdout
+
+
 def test_the_controller_looks_again_when_that_advice_is_due(cluster, clock):
-    store(cluster, record := former_primary(), ready="n2", ago=4)
+    store(cluster, record := stale_record(), ready="n2", ago=4)
     nodes = {name: cluster.stored(Node, name) for name in ("n1", "n2")}
     assert decide(ObservedVolume(record, nodes, now=now_timestamp(clock))).requeue_after == 596
 

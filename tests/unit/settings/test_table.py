@@ -43,7 +43,9 @@ def test_the_defaults_and_names_are_those_that_act():
     assert places.from_message(table.BackupTargets, target.spec) == table.BackupTargets()
     assert classes.replace_after == replication.replace_after(StorageClass())
     assert byte_count(classes.resync_rate) == replication.resync_rate(StorageClass())
-    assert classes.data().keys() == {replication.REPLACE_AFTER, replication.RESYNC_RATE}
+    assert classes.promote_after == replication.promote_after(StorageClass())
+    keys = {replication.REPLACE_AFTER, replication.PROMOTE_AFTER, replication.RESYNC_RATE}
+    assert classes.data().keys() == keys
     assert places.read(table.AcmeDns, [Secret(data={"provider": b"x"})]) == {"": table.AcmeDns("x")}
     assert str(table.Page.place) == f"Ingress {page_name.NAMESPACE}/{page_name.PAGE_INGRESS}"
 

@@ -179,6 +179,7 @@ def copy(session: Session, source: str, new_claim: str, node: str) -> None:
 
 _timeout_option = timeout_option(300.0, "How long to wait for a node. The default is 5m.")
 _quiet_option = click.option("-q", "--quiet", is_flag=True, help="Do not show progress.")
+_yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 
 
 @volume_command.command("move")
@@ -196,6 +197,8 @@ _quiet_option = click.option("-q", "--quiet", is_flag=True, help="Do not show pr
 @click.option(
     "--without-backups", is_flag=True, help="Allow --hide-from although h9s will not back the volume up."
 )
+@click.option("--dry-run", is_flag=True, help="Only show the warnings about the move.")
+@_yes_option
 @_quiet_option
 @pass_session
 def move_claim(
@@ -205,12 +208,17 @@ def move_claim(
     node: str,
     hide_from: tuple[str, ...],
     without_backups: bool,
+    dry_run: bool,
+    yes: bool,
     quiet: bool,
 ) -> None:
     """Move a volume to another storage class or node. Its pods stop while the files are copied.
 
     You do not need to change any manifests. If the move fails or you press Ctrl-C, the pods continue with
     the old volume.
+
+    A replicated volume is copied while its pods run. If --node has neither of its copies, only one copy is
+    current in that time. The command says so first, and on a terminal it asks for confirmation.
 
     CLAIM can also be a host folder that a stack mounts, such as /srv/app. The stack then gets a volume with
     a copy of the files, and the folder is left unchanged.
@@ -235,7 +243,7 @@ def move_claim(
         hide_from=stacks,
         without_backups=without_backups,
     )
-    move_volume(session, spec, quiet=quiet)
+    move_volume(session, spec, quiet=quiet, yes=yes, dry_run=dry_run)
 
 
 @volume_command.command("push")
@@ -385,9 +393,6 @@ def describe(session: Session, claim: str) -> None:
         return views.description(await views.read_storage(client, session.namespace), found, session.now)
 
     click.echo(session.run(work))
-
-
-_yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 
 
 @volume_command.command("promote")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from contextlib import suppress
 
 import click
@@ -12,8 +13,9 @@ from h9s.api.volumes import host_folders, snapshots
 from h9s.cli.commands.volume.snapshot_requests import carry_out
 from h9s.cli.errors import print_warning
 from h9s.cli.session import Session
+from h9s.client import operations
 from h9s.client.cluster.releases import require_upgraded_servers
-from h9s.errors import NotFoundError
+from h9s.errors import CommandError, NotFoundError
 from h9s.syntax.control_characters import printable
 
 _STEPS = {
@@ -26,14 +28,26 @@ _STEPS = {
 }
 
 
-def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool) -> None:
-    """Move a volume, and wait until it has moved. Raises CommandError."""
+def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool, yes: bool, dry_run: bool) -> None:
+    """Move a volume, and wait until it has moved. Raises CommandError.
+
+    The cluster's warnings are shown first. On a terminal, the user then has to agree, unless `yes` is set.
+    """
     # The user has named a host folder. Use the claim that stands for it.
     if spec.claim_name.startswith("/"):
         spec.claim_name = host_folders.claim_name(host_folders.plain(spec.claim_name))
     if spec.hide_from:
         session.run(lambda client: require_upgraded_servers(client, "--hide-from"))
     request = ClaimRestore(metadata=ObjectMeta(generate_name="move-", namespace=session.namespace), spec=spec)
+    trial = session.run(lambda client: client.commit([operations.create(request)], dry_run=True))
+    for each in trial.warnings:
+        print_warning(printable(each.message))
+    if dry_run:
+        click.echo(f"persistentvolumeclaim/{spec.claim_name} was not moved (dry run)")
+        return
+    asks = bool(trial.warnings) and not yes and sys.stdin.isatty()
+    if asks and not click.confirm("Move it?", err=True):
+        raise CommandError("nothing was moved")
 
     def show(now: ClaimRestore) -> None:
         if not quiet and now.status.phase != request.status.phase and now.status.phase in _STEPS:

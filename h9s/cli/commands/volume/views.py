@@ -19,6 +19,7 @@ from h9s.api import conditions
 from h9s.api.kinds import M, kind_of
 from h9s.api.volumes import replication, storage
 from h9s.api.volumes.last_copies import ready_names
+from h9s.api.volumes.replication_records import failure_of
 from h9s.cli.describe.description import Section, format_time
 from h9s.cli.printers.tables import align
 from h9s.client.objects.served_objects import list_if_visible
@@ -31,6 +32,13 @@ from h9s.syntax.quantity import format_bytes
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
+
+#: What the reason of a claim's condition says about its copies.
+_COUNTS = {
+    replication.REPLICATED: "two are current",
+    replication.NO_FAILOVER: "two are current",
+    replication.DEGRADED: "one is current",
+}
 
 
 @dataclass(frozen=True)
@@ -164,15 +172,14 @@ def _summary(seen: Storage, claim: PersistentVolumeClaim) -> _Summary:
         hint = "it gets its volume with its first pod: if there is one, `howbectl describe pod` says why not"
         return _Summary(status, NONE, hint if status == "Pending" else "")
     if record is not None:
-        phase = record.status.phase or replication.CREATING
+        phase = replication.shown_phase(record)
         summary = _Summary(phase, copies_of(record, seen.ready), record.status.message)
     elif volume is not None and not replication.is_replicated(volume):
         summary = _Summary(status, _single_copy(volume, seen.ready))
     elif volume is not None and "replicatedvolumes" not in seen.forbidden:
         summary = _Summary(replication.UNAVAILABLE, UNKNOWN, "the cluster has no record of its copies")
     elif condition is not None:
-        counts = {replication.REPLICATED: "two are current", replication.DEGRADED: "one is current"}
-        summary = _Summary(condition.reason, counts.get(condition.reason, UNKNOWN), condition.message)
+        summary = _Summary(condition.reason, _COUNTS.get(condition.reason, UNKNOWN), condition.message)
     else:
         summary = _Summary(status, "not replicated")
     # The claim's own status, such as Terminating, goes before that of its copies.
@@ -199,10 +206,10 @@ def _add_copies(section: Section, record: ReplicatedVolume, ready: set[str] | No
         if is_node_ready and not is_retired and not status.restored:
             connection = report.connection or NONE
             disk = report.disk or NONE
-            problem = each.failure or report.problem
+            problem = failure_of(each) or report.problem
         else:
             connection = disk = UNKNOWN
-            problem = each.failure
+            problem = failure_of(each)
         state = "Retired" if is_retired else state_of(record, each, ready)
         stale_since = format_time(each.stale_since) if each.HasField("stale_since") else ""
         rows.append([each.node_name, state, stale_since, connection, disk, problem])

@@ -8,7 +8,7 @@ import { duration } from "../core/format.js";
 import { muted } from "./columns.js";
 
 const WORK = { SyncTarget: "Resync", PausedSyncT: "Resync", VerifyS: "Comparison" };
-const COUNTS = { Replicated: "Two are current", Degraded: "One is current" };
+const COUNTS = { Replicated: "Two are current", NoFailover: "Two are current", Degraded: "One is current" };
 
 const isReady = (name) => conditionIs(cluster.get("Node", "", name) ?? {}, "Ready");
 const isAway = (name) => !cluster.isForbidden("Node") && !isReady(name);
