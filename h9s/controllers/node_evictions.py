@@ -14,14 +14,15 @@ A pod is evicted at the earliest of three times:
 A pod that no other node could run is not evicted for its node's state, unless the machine shuts down. That
 would only restart it when the node is back.
 
-On a machine that shuts down, replicas do not wait for any timeout. Those that can serve until they are
-replaced are told to move (`rebalance/moves.py`), and the others are evicted at once.
+On a machine that shuts down, a replica waits for no timeout. If it can serve until it is replaced, it is told
+to move (`rebalance/moves.py`). Otherwise it is evicted at once, unless others need it (`_needed_until`).
 """
 
 from __future__ import annotations
 
 import copy
 import enum
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
@@ -204,7 +205,7 @@ def _needs_mark(observed: ObservedNode, pod: core_pb2.Pod) -> bool:
     """Return whether a pod on a lost node still gets traffic that it should not."""
     if pods.is_terminal(pod) or pod.metadata.uid in observed.marked:
         return False
-    if pod.metadata.uid in observed.serving:
+    if pod.metadata.uid in observed.serving or observed.now < _needed_until(observed, pod):
         return False
     if has_bad_network(observed.node) and pod.metadata.uid in observed.with_primary | observed.staying:
         # The pod runs, and nothing serves in its place yet. Slow answers are better than none.
@@ -213,6 +214,19 @@ def _needs_mark(observed: ObservedNode, pod: core_pb2.Pod) -> bool:
         # The peer of its volume still reaches the machine, so the pod probably runs.
         return False
     return pods.is_ready(pod) or pods.is_reached_unready(pod)
+
+
+def _needed_until(observed: ObservedNode, pod: core_pb2.Pod) -> float:
+    """Return until when a pod on a machine that shuts down is kept for the services that depend on it, in
+    monotonic seconds. Only a pod that no other node could run is kept, since nothing is gained by its early
+    end."""
+    if observed.not_ready_since is None or not shutdowns.is_shutting_down(observed.node):
+        return -math.inf
+    uid = pod.metadata.uid
+    if uid not in observed.staying or uid in observed.with_primary or not shutdowns.is_replica(pod):
+        return -math.inf
+    is_needed = any(not pods.is_terminal(each) and shutdowns.depends_on(each, pod) for each in observed.pods)
+    return observed.not_ready_since + shutdowns.SERVING_SECONDS if is_needed else -math.inf
 
 
 # -- when a pod is evicted
@@ -274,7 +288,7 @@ def _not_ready_eviction(observed: ObservedNode, node: core_pb2.Node, pod: core_p
     due = _due(observed, pod, taint_key, observed.not_ready_since, _timeout(observed, pod, ready.reason))
     if ready.reason == NODE_SHUTDOWN and shutdowns.is_replica(pod) and not pods.is_critical(pod):
         # Its howbelet is stopping it, whatever it tolerates. So its replacement can get ready meanwhile.
-        due = observed.now
+        due = max(observed.now, _needed_until(observed, pod))
     if due is None:
         return None
 

@@ -292,8 +292,8 @@ def _group_of(record: ReplicatedVolume) -> str:
 
 
 def _keys_of_pod(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[str]:
-    """Return the node of a pod that was just bound, marked for deletion or marked as lost, or that has
-    begun or ceased to be given up. It may then be time to evict further pods of that node."""
+    """Return the node of a pod that was just bound, marked for deletion or marked as lost, that has ended,
+    or that has begun or ceased to be given up. It may then be time to evict further pods of that node."""
     if new is None or not new.spec.node_name:
         return ()
     if old is None or not old.spec.node_name:
@@ -302,11 +302,10 @@ def _keys_of_pod(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable
         "deletion_timestamp"
     )
     is_newly_lost = new.status.reason == pods.NODE_LOST and old.status.reason != pods.NODE_LOST
-    return (
-        (new.spec.node_name,)
-        if is_newly_deleted or is_newly_lost or is_given_up(old) != is_given_up(new)
-        else ()
-    )
+    has_just_ended = pods.is_terminal(new) and not pods.is_terminal(old)
+    if is_newly_deleted or is_newly_lost or has_just_ended or is_given_up(old) != is_given_up(new):
+        return (new.spec.node_name,)
+    return ()
 
 
 def _taint_keys(node: core_pb2.Node) -> list[TaintKey]:

@@ -10,6 +10,7 @@ import pytest
 
 from cluster.sim.whole.cluster import CONTROLLERS, SimCluster, simulate
 from h9s._pb.core_pb2 import Pod
+from h9s.api.stacks.stack_labels import DEPENDS_ON, SERVICE_LABEL, STACK_LABEL
 from h9s.api.workloads import pods
 from h9s.api.workloads.shutdowns import SERVING_SECONDS
 from h9s.client import operations
@@ -84,7 +85,6 @@ SINGLE = {
     "Recreate": lambda: database("Deployment", grace=30),
     "StatefulSet": lambda: database(grace=30),
     "a folder that it writes": lambda: mounting({"hostPath": {"path": "/"}}),
-    "tied to its node": lambda: workload("web", 1, nodeSelector={"kubernetes.io/hostname": "n1"}),
     "bare": lambda: made("v1", "Pod", "web", spec={"containers": [{"name": "main", "image": "app:1"}]}),
 }
 
@@ -108,6 +108,41 @@ def test_a_pod_whose_replacement_fits_nowhere_stops_at_once() -> None:
         assert await seconds_of_shutdown(cluster, "n1") < AT_ONCE_SECONDS
         await cluster.rest(12)
         assert sorted(pod.spec.node_name for pod in cluster.objects(Pod)) == ["", "n2"]
+
+    simulate(story, NODES)
+
+
+def service(name: str, *, needs: str = "", **pod: Any) -> Any:
+    """Return a stack's service that never runs beside its replacement."""
+    found = workload(name, 1, terminationGracePeriodSeconds=10, **pod)
+    found.spec.strategy.type = "Recreate"
+    found.spec.template.metadata.labels.update({STACK_LABEL: "shop", SERVICE_LABEL: name})
+    found.spec.template.metadata.annotations[DEPENDS_ON] = needs
+    return found
+
+
+@pytest.mark.parametrize("can_move", [False, True])
+def test_a_database_serves_until_its_application_has_stopped_unless_it_can_move(can_move: bool) -> None:
+    async def story(cluster: SimCluster) -> None:
+        await cluster.power_off("n2")
+        await cluster.rest(12)
+        place = {} if can_move else {"kubernetes.io/hostname": "n1"}
+        await deploy(cluster, service("db", nodeSelector=place), service("app", needs="db"))
+        await cluster.power_on("n2")
+        await cluster.rest(5)
+        cluster.runtimes["n1"].stop_seconds = (4.0, 4.0)
+        shutdown = asyncio.create_task(seconds_of_shutdown(cluster, "n1"))
+        await asyncio.sleep(3)
+        assert [pod.metadata.labels["app"] for pod in serving(cluster)] == ([] if can_move else ["db"])
+        assert await shutdown == pytest.approx(4 if can_move else 8, abs=1)
+
+    simulate(story, NODES)
+
+
+def test_a_pod_that_is_tied_to_its_machine_waits_for_no_replacement() -> None:
+    async def story(cluster: SimCluster) -> None:
+        await start(cluster, workload("web", 1, nodeSelector={"kubernetes.io/hostname": "n1"}))
+        assert await seconds_of_shutdown(cluster, "n1") < AT_ONCE_SECONDS
 
     simulate(story, NODES)
 

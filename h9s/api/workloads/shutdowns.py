@@ -11,6 +11,7 @@ from h9s._pb import core_pb2, volumes_pb2
 from h9s.api import conditions
 from h9s.api.cluster.components import NODE_SHUTDOWN, READY
 from h9s.api.objects import controller_of
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL, declared_dependencies
 from h9s.api.workloads import pods
 from h9s.api.workloads.single_pods import runs_once
 
@@ -35,6 +36,15 @@ def may_serve_until_replaced(pod: core_pb2.Pod) -> bool:
     if not (is_replica(pod) and pods.is_active(pod) and pods.is_ready(pod)):
         return False
     return not runs_once(pod) and not has_data(pod)
+
+
+def depends_on(dependent: core_pb2.Pod, pod: core_pb2.Pod) -> bool:
+    """Return whether `dependent` is in the same stack, and names the pod's service in its `depends_on`."""
+    if dependent.metadata.namespace != pod.metadata.namespace:
+        return False
+    if dependent.metadata.labels.get(STACK_LABEL) != pod.metadata.labels.get(STACK_LABEL):
+        return False
+    return pod.metadata.labels.get(SERVICE_LABEL) in declared_dependencies(dependent)
 
 
 def has_data(pod: core_pb2.Pod) -> bool:

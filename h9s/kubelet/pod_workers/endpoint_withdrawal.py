@@ -14,6 +14,7 @@ from typing import NoReturn, Protocol
 
 from h9s._pb import core_pb2
 from h9s.api.workloads import pods
+from h9s.api.workloads.single_pods import has_writer_label
 from h9s.client.client import Client
 from h9s.errors import H9sError
 from h9s.kubelet.containers.container_config import grace_seconds
@@ -95,7 +96,8 @@ class ApiEndpointWithdrawals:
             answer = await self._client.proxies.await_withdrawal(
                 metadata.namespace, metadata.name, metadata.uid, timeout=seconds, away=_AWAY_SECONDS
             )
-            if pods.is_ready(pod):
+            # In a shutdown, the controllers may have taken the pod out of service just before.
+            if pods.is_ready(pod) or pods.is_on_lost_node(pod):
                 # `lag_ms` is how much longer third-party proxies may send traffic.
                 await asyncio.sleep(_LINGER_SECONDS + (answer.lag_ms / 1000 if _can_spare_time(pod) else 0))
         except H9sError as error:
@@ -110,6 +112,9 @@ class ApiEndpointWithdrawals:
 
 
 def _can_spare_time(pod: core_pb2.Pod) -> bool:
-    """Return whether the pod can wait for third-party proxies without cutting a preStop hook short."""
+    """Return whether the pod can wait for third-party proxies without cutting a preStop hook short. A stack's
+    only writer cannot: they have no other pod to turn to, and its replacement would start that much later."""
+    if has_writer_label(pod.metadata.labels):
+        return False
     has_hook = any(each.lifecycle.HasField("pre_stop") for each in pods.all_containers(pod))
     return not has_hook or grace_seconds(pod) >= _LEAST_GRACE_WITH_HOOK

@@ -17,7 +17,6 @@ from h9s.errors import H9sError
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.pod_workers.pod_worker import PodWorker
 from h9s.kubelet.pods import node_shutdown
-from h9s.kubelet.pods.node_shutdown import Outlook
 
 logger = logging.getLogger(__name__)
 
@@ -34,7 +33,8 @@ class Shutdown:
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
-        self._outlook = Outlook.UNKNOWN
+        #: Whether no replacement can come: no other node is ready, or no apiserver answers.
+        self._is_alone = False
         #: This is set and replaced whenever a pod may not have to wait any longer.
         self._change = asyncio.Event()
 
@@ -79,19 +79,19 @@ class Shutdown:
 
     def _is_needed(self, worker: PodWorker, group: Collection[PodWorker]) -> bool:
         running = (self._pod_of(each) for each in group if each.observed.running)
-        return node_shutdown.is_needed(self._pod_of(worker), running, self._outlook)
+        return node_shutdown.is_needed(self._pod_of(worker), running, is_alone=self._is_alone)
 
     def _pod_of(self, worker: PodWorker) -> core_pb2.Pod:
         """Return the worker's pod, or an empty one if the API has dropped it."""
         return self._context.desired.get(worker.uid) or core_pb2.Pod()
 
     async def _follow_other_nodes(self) -> None:
-        """Keep the outlook current until no replacement can come any more."""
+        """Look at the other nodes until no replacement can come any more."""
         while await self._is_another_node_ready():
-            self._outlook = Outlook.REPLACEMENTS
+            # A pod whose containers have become unready wakes nobody when the API has stored that.
             self.notice_change()
             await asyncio.sleep(_LOOK_SECONDS)
-        self._outlook = Outlook.NO_REPLACEMENTS
+        self._is_alone = True
         self.notice_change()
 
     async def _is_another_node_ready(self) -> bool:

@@ -9,13 +9,11 @@ A pod gets its stop signal only when it is not needed any more (`is_needed`), or
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Iterable
 
 from h9s._pb import core_pb2, meta_pb2
 from h9s.api.cluster.components import NODE_SHUTDOWN
 from h9s.api.objects import controller_of
-from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL, declared_dependencies
 from h9s.api.workloads import pods, shutdowns
 from h9s.kubelet.containers.container_config import grace_seconds
 from h9s.kubelet.pods.restart_policy import is_finished
@@ -32,38 +30,21 @@ _MESSAGES = {
 DISRUPTION_TARGET = "DisruptionTarget"
 
 
-class Outlook(enum.Enum):
-    """Whether other machines can take over the pods of the one that shuts down."""
-
-    #: The apiservers have not answered yet.
-    UNKNOWN = enum.auto()
-    REPLACEMENTS = enum.auto()
-    #: No other node is ready, or no apiserver answers.
-    NO_REPLACEMENTS = enum.auto()
-
-
-def is_needed(pod: core_pb2.Pod, running: Iterable[core_pb2.Pod], outlook: Outlook) -> bool:
+def is_needed(pod: core_pb2.Pod, running: Iterable[core_pb2.Pod], *, is_alone: bool) -> bool:
     """Return whether the pod should keep running for now. `running` are the machine's pods that still run.
+    `is_alone` says that no other node is ready, or that no apiserver answers.
 
-    If replacements can come, a pod without data serves until its own is ready. A database stops at once,
-    because its replacement can only start afterwards. If none can come, a stack's services stop in the
-    reverse order of `depends_on`, so that an application can still save its work.
+    A pod without data serves until its replacement is ready. A stack's services stop in the reverse order of
+    `depends_on`, so that an application can still save its work.
+
+    The controllers end either wait. They do that at once for a database that can move, because its
+    replacement starts only after it.
     """
     if not pods.is_active(pod) or pods.is_on_lost_node(pod):
-        # The controllers have ended the wait.
         return False
-    if outlook is not Outlook.NO_REPLACEMENTS and shutdowns.may_serve_until_replaced(pod):
+    if not is_alone and shutdowns.may_serve_until_replaced(pod):
         return True
-    return outlook is not Outlook.REPLACEMENTS and any(_depends_on(each, pod) for each in running)
-
-
-def _depends_on(dependent: core_pb2.Pod, pod: core_pb2.Pod) -> bool:
-    own, other = dependent.metadata, pod.metadata
-    is_same_stack = (own.namespace, own.labels.get(STACK_LABEL)) == (
-        other.namespace,
-        other.labels.get(STACK_LABEL),
-    )
-    return is_same_stack and other.labels.get(SERVICE_LABEL) in declared_dependencies(dependent)
+    return any(shutdowns.depends_on(each, pod) for each in running)
 
 
 def spare_seconds(pod: core_pb2.Pod, seconds: float) -> float:

@@ -202,7 +202,7 @@ async def running_after_5_seconds(node: Node, *pods: core_pb2.Pod) -> set[str]:
 
 
 @virtual
-async def test_without_another_machine_services_stop_in_the_reverse_order_of_depends_on(tmp_path):
+async def test_services_stop_in_the_reverse_order_of_depends_on(tmp_path):
     async with Node(tmp_path) as node:
         pods = [service("app", needs="api,cache"), service("api", needs="db=service_healthy"), service("db")]
         assert await running_after_5_seconds(node, *pods, service("cache", stack="blog")) == {
@@ -210,13 +210,6 @@ async def test_without_another_machine_services_stop_in_the_reverse_order_of_dep
             "api",
             "db",
         }
-
-
-@virtual
-async def test_a_database_that_can_be_replaced_does_not_wait_for_its_application(tmp_path):
-    async with Node(tmp_path) as node:
-        node.api.objects.put(other_node("n2", ready="True"))
-        assert await running_after_5_seconds(node, service("app", needs="db"), service("db")) == {"app"}
 
 
 @virtual

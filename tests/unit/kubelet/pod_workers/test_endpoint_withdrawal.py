@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from h9s._pb import core_pb2
+from h9s.api.workloads.single_pods import WRITER_LABEL
 from h9s.kubelet.runtime.timestamps import timestamp
 from tests.builders.services import cluster_ip_service
 from tests.unit.client.virtual import until, virtual
@@ -145,6 +146,19 @@ async def test_a_pod_keeps_running_for_proxies_that_do_not_report(tmp_path, grac
         await asyncio.sleep(seconds - 0.1)
         assert node.running()
         await until(lambda: not node.running(), seconds=0.3)
+
+
+@virtual
+async def test_a_stacks_only_writer_does_not_wait_for_such_proxies(tmp_path):
+    async with Node(tmp_path) as node:
+        pod = selected_pod(node)
+        pod.metadata.labels[f"{WRITER_LABEL}data"] = "only"
+        node.api.held_pods.clear()
+        node.api.proxy_lag_ms = 4000
+        node.put(pod)
+        await until(lambda: node.phase("web") == "Running", seconds=2)
+        delete(node, grace=30)
+        await until(lambda: not node.running(), seconds=0.5)
 
 
 @pytest.mark.parametrize(("grace", "seconds"), [(5, 0.25 + 3), (10, 4.25 + 3)])
