@@ -16,6 +16,7 @@ from h9s.api.workloads.shutdowns import SERVING_SECONDS
 from h9s.client import operations
 from h9s.concurrency.tasks import cancel_and_wait
 from tests.sim.workloads import NODES, database, deploy, made, start, workload
+from tests.unit.client.virtual import until
 
 #: Simulated containers take up to 2 s to stop. A shutdown that takes longer than this has waited for
 #: something.
@@ -76,7 +77,19 @@ def test_a_budget_does_not_keep_a_pod_that_is_replaced() -> None:
         old, _ = await start(cluster, workload("web", 1))
         spec = {"selector": {"matchLabels": {"app": "web"}}, "minAvailable": 5}
         await deploy(cluster, made("policy/v1", "PodDisruptionBudget", "web", spec=spec))
-        assert await seconds_of_shutdown(cluster, old.spec.node_name) < 2 * AT_ONCE_SECONDS
+        assert await seconds_of_shutdown(cluster, old.spec.node_name) < 5 + 2 * AT_ONCE_SECONDS
+
+    simulate(story, NODES)
+
+
+def test_a_replacement_without_a_readiness_probe_gets_time_to_start() -> None:
+    async def story(cluster: SimCluster) -> None:
+        old, _ = await start(cluster, workload("web", 1))
+        shutdown = asyncio.create_task(cluster.shut_down(old.spec.node_name))
+        await until(lambda: any(pod.metadata.uid != old.metadata.uid for pod in serving(cluster)), seconds=5)
+        await asyncio.sleep(3)
+        assert len(serving(cluster)) == 2
+        await shutdown
 
     simulate(story, NODES)
 

@@ -39,6 +39,9 @@ READY_SECONDS = 600
 #: How long a new pod may be unschedulable.
 _SCHEDULING_SECONDS = 10
 _POLL_SECONDS = 1.0
+#: In a shutdown: how long the old pod keeps serving beside a new one that has no readiness probe. That counts
+#: as ready before its program listens, and the Ingress then turns to the old pod.
+_STARTING_SECONDS = 5
 
 
 @dataclass(frozen=True)
@@ -113,7 +116,8 @@ def _leave(
         return _give_up(observed, "its replacement has ended")
     # The time limit is for a machine that loses its power meanwhile, and so reports nothing more.
     may_wait = pods.is_ready(pod) and age < shutdowns.SERVING_SECONDS and not _trouble(new)
-    if may_wait and not pods.is_ready(new):
+    has_probe = any(each.HasField("readiness_probe") for each in new.spec.containers)
+    if may_wait and not pods.is_available(new, 0 if has_probe else _STARTING_SECONDS, observed.now):
         return Decision(requeue_after=_POLL_SECONDS)
     return _hand_over(pod, _deletion(observed), workload, new)
 
