@@ -1,5 +1,6 @@
 """Why a copy that returns from a blackout without its peer does not start by itself: it could lack a
-confirmed write, even if a handler recorded each failed disk as early as DRBD allows."""
+confirmed write, even if a handler recorded each failed disk as early as DRBD allows. And that a class which
+promotes it risks nothing else."""
 
 from __future__ import annotations
 
@@ -8,10 +9,11 @@ import pytest
 from cluster.sim.volumes.drbd import Drbd
 from cluster.sim.volumes.faults import inject
 from cluster.sim.volumes.node import Copy
-from cluster.sim.volumes.simulation import Life
+from cluster.sim.volumes.simulation import STORIES, Life, run_seed
 from cluster.sim.volumes.world import Activity, ViolationError
 from h9s.api.volumes import replication_records as records
 from h9s.api.volumes.replication import current_nodes
+from h9s.kubelet.replication import decide
 
 SEEDS = range(12)
 SURVIVORS = pytest.mark.parametrize("was_primary", [True, False], ids=["primary", "second copy"])
@@ -84,3 +86,57 @@ def test_a_survivor_that_started_by_itself_could_lack_a_confirmed_write(was_prim
     assert any(
         loses_a_write(*blackout(seed, was_primary=was_primary, disk_fails=True)) for seed in range(100)
     )
+
+
+# -- a class that promotes the survivor. `Data.outlive` has the invariant, which all odd seeds check too.
+
+
+@pytest.mark.parametrize("story", ["lost-primary", "lost-peer"])
+def test_the_pod_writes_without_the_other_machine_whose_copy_is_then_set_aside(story: str) -> None:
+    for seed in SEEDS:
+        life = Life(seed, promotes=True)
+        life.settle()
+        life.tell(STORIES[story].replace("150", "9000"))
+        assert life.writes()
+        life.world.troubles.clear()
+        life.settle()
+        for data in life.cluster.volumes:
+            assert len(data.outlived) == 1
+            assert (data.set_aside, data.given_up) == (data.outlived, set())
+
+
+def test_a_write_that_the_survivors_disk_has_refused_is_in_the_copy_that_is_set_aside() -> None:
+    given_up = 0
+    for seed in SEEDS:
+        life = Life(seed, promotes=True)
+        life.run(STORIES["survivor-disk"])
+        for data in (each for each in life.cluster.volumes if each.given_up):
+            (disk,) = data.set_aside
+            assert data.given_up <= disk.writes
+            given_up += len(data.given_up)
+    assert given_up
+
+
+def test_a_machine_that_returns_at_the_last_moment_costs_no_write() -> None:
+    results = [run_seed(seed, STORIES["just-in-time"], promotes=True) for seed in range(60)]
+    assert not any(each.failures for each in results)
+    assert {bool(each.totals["automatic promotions"]) for each in results} == {True, False}
+
+
+def test_a_rebooted_peer_must_not_thaw_a_primary_that_cannot_fence_it() -> None:
+    def failures() -> list[str]:
+        results = [run_seed(seed, STORIES["frozen-primary"], promotes=True) for seed in SEEDS]
+        return [failure for each in results for failure in each.failures]
+
+    assert not failures()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(decide, "could_be_left_behind", lambda *_: False)
+        assert "a survivor with a sound disk lacks a confirmed write" in "".join(failures())
+
+
+def test_a_stale_copy_is_never_promoted_automatically() -> None:
+    for seed in SEEDS:
+        life = Life(seed, promotes=True)
+        life.settle()
+        life.tell("power:1:40 30 lasting-blackout:0:9000")
+        assert not life.writes(200)

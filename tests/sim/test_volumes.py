@@ -3,6 +3,7 @@ H9S_SIM_SEEDS chooses the seeds, as in `test_seeds.py`."""
 
 from __future__ import annotations
 
+import copy
 import re
 from collections.abc import Callable, Generator
 from typing import Any
@@ -21,6 +22,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.volumes import replication_records
 from h9s.api.volumes.replication import current_nodes
 from h9s.client.objects import undo
+from h9s.controllers.replication import failover, placement
 from h9s.kubelet.replication import decide
 from h9s.kubelet.replication.observed import Observed
 from tests.sim.seeds import CHUNKS
@@ -132,3 +134,32 @@ def test_the_known_limit_a_disk_that_fails_in_the_instant_before_a_blackout() ->
     inject(life.cluster, "blackout", node, 1)
     with pytest.raises(ViolationError, match=LOSS):
         life.settle()
+
+
+@pytest.mark.parametrize("tolerates", [True, False])
+def test_the_pod_follows_its_volumes_to_a_node_that_is_low_on_disk(monkeypatch, tolerates: bool) -> None:
+    if not tolerates:
+        monkeypatch.setattr(failover, "is_kept_out_by_disk_pressure", always(False))
+    for seed in range(4):
+        life = Life(seed)
+        life.settle()
+        life.tell("pressure:1:9000 pressure:2:9000 10 power:0:9000 10")
+        assert life.writes(300) == tolerates
+
+
+@pytest.mark.parametrize(("takes_turns", "most"), [(True, 1), (False, 2)])
+def test_a_move_leaves_one_volume_at_a_time_with_one_copy(monkeypatch, takes_turns: bool, most: int) -> None:
+    if not takes_turns:
+        monkeypatch.setattr(placement, "would_wait_for_resync", always(False))
+    life = next(each for each in map(Life, range(20)) if len(each.cluster.volumes) == 2)
+    life.settle()
+    world, start = life.world, len(life.world.history)
+    record = copy.deepcopy(world.records["v1"])
+    (record.spec.node_name,) = life.cluster.nodes.keys() - set(current_nodes(record))
+    world.store("a person", [record])
+    life.settle()
+    assert {each.status.primary for each in world.records.values()} == {record.spec.node_name}
+    with_one_copy = [
+        sum(len(current_nodes(each)) == 1 for each in state.values()) for state in world.history[start:]
+    ]
+    assert max(with_one_copy) == most

@@ -87,17 +87,18 @@ class Life:
         if kind == "single":
             self._survive(rng.choice(FAULTS))
         elif kind == "story":
-            self._tell(story or rng.choice(list(STORIES.values())))
+            self.tell(story or rng.choice(list(STORIES.values())))
         else:
             menu = rng.sample(FAULTS, rng.randint(2, 7))
             for _ in range(rng.randint(2, 16)):
                 pause = rng.randint(0, rng.choice((3, 15, 60)))
                 ticks = rng.randint(1, rng.choice((8, 40, 40, 160)))
-                self._tell(f"{pause} {rng.choice(menu)}:{rng.choice('00112')}:{ticks}")
+                self.tell(f"{pause} {rng.choice(menu)}:{rng.choice('00112')}:{ticks}")
         self._wait(lambda: self.world.tick >= max(self.world.troubles.values(), default=0))
         self.settle()
 
-    def _tell(self, story: str) -> None:
+    def tell(self, story: str) -> None:
+        """Begin the faults of a story; see `STORIES`."""
         record = self.world.records["v0"]
         peer = peer_of(record, record.status.primary)
         names = list(
@@ -115,10 +116,10 @@ class Life:
                 inject(self.cluster, fault, self.cluster.nodes[names[int(role)]], int(ticks))
 
     def _survive(self, fault: str) -> None:
-        self._tell(f"{fault}:{self.world.rng.choice('01')}:{9 * _PATIENCE_TICKS}")
+        self.tell(f"{fault}:{self.world.rng.choice('01')}:{9 * _PATIENCE_TICKS}")
         for _ in range(4):
             self._wait(lambda: False, 30)
-            if not self._writes(100 if fault == "majority" else _PATIENCE_TICKS):
+            if not self.writes(100 if fault == "majority" else _PATIENCE_TICKS):
                 if fault in (*_SURVIVED, "majority"):
                     raise ViolationError(f"the single fault {fault!r} stops the writes")
                 break
@@ -131,7 +132,8 @@ class Life:
             self.world.advance()
         return False
 
-    def _writes(self, ticks: int) -> bool:
+    def writes(self, ticks: int = _PATIENCE_TICKS) -> bool:
+        """Whether all volumes confirm further writes within so many ticks."""
         before = {each: len(each.confirmed) for each in self.cluster.volumes}
         return self._wait(lambda: all(len(each.confirmed) > n + 2 for each, n in before.items()), ticks)
 
@@ -139,7 +141,7 @@ class Life:
         """Wait for two proven copies of each volume, and a pod that writes."""
         volumes, end = self.cluster.volumes, self.world.tick + _PATIENCE_TICKS
         helped: Counter[Data] = Counter()
-        while not (self._wait(self._is_well, 150) and self._writes(100) and self._is_well()):
+        while not (self._wait(self._is_well, 150) and self.writes(100) and self._is_well()):
             for data in volumes:
                 # The first choice may be a copy whose failure was not recorded yet.
                 if helped[data] < 2 and (why := self._why_a_person_is_needed(data)):

@@ -48,6 +48,8 @@ def _add_offer(section: Section, offer: replication.Offer) -> None:
         section.add("Room for Copies", quantity.format_bytes(offer.free_bytes))
     if offer.unknown:
         section.add_lines("Unknown Copies", offer.unknown)
+    if offer.set_aside:
+        section.add_lines("Copies Set Aside", offer.set_aside)
 
 
 def _add_system_info(section: Section, info: core_pb2.NodeSystemInfo) -> None:

@@ -19,8 +19,17 @@ from tests.builders.metadata import named
 from tests.builders.volumes import bound_claim
 from tests.unit.cli.fake_cluster import FakeCluster, FixedClock
 
+_ROOMY = Offer(free_bytes=2**33)
 
-def store(cluster: FakeCluster, record: ReplicatedVolume, ready: str = "n1 n2", *, ago: int = 3600) -> None:
+
+def store(
+    cluster: FakeCluster,
+    record: ReplicatedVolume,
+    ready: str = "n1 n2",
+    *,
+    ago: int = 3600,
+    offer: Offer = _ROOMY,
+) -> None:
     """Store the record with the controller's phase, its claim `db`, and the local claim `notes` on n2.
 
     The readiness of the nodes last changed `ago` seconds ago.
@@ -29,14 +38,17 @@ def store(cluster: FakeCluster, record: ReplicatedVolume, ready: str = "n1 n2", 
     nodes = {name: named(Node, name) for name in ("n1", "n2")}
     for name, node in nodes.items():
         node.status.conditions.add(type="Ready", status="True" if name in ready else "Unknown")
-        node.metadata.annotations[replication.NODE_OFFER] = Offer(free_bytes=2**33).annotation()
+        node.metadata.annotations[replication.NODE_OFFER] = offer.annotation()
         node.metadata.labels["kubernetes.io/hostname"] = name
         node.status.conditions[0].last_transition_time.seconds = now.seconds - ago
-    phase, message, _ = summary(ObservedVolume(record, nodes, now=now))
+    phase, message, record.status.cannot_fail_over = summary(ObservedVolume(record, nodes, now=now))
     record.status.phase, record.status.message = phase, message
     db, notes = bound_claim("db", "replicated"), bound_claim("notes", "local-path")
     db.status.conditions.add(
-        type="Replicated", status=str(phase == "Replicated"), reason=phase, message=message
+        type="Replicated",
+        status=str(phase == "Replicated"),
+        reason=replication.shown_phase(record),
+        message=message,
     )
     volume = local_path.new_volume(
         "pv-notes", notes, StorageClass(provisioner="rancher.io/local-path"), nodes["n2"], "/volumes"

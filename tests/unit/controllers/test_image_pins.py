@@ -29,6 +29,7 @@ async def test_the_node_of_the_second_copy_stands_by_and_no_other():
             record.status.copies.add(node_name=name)
         world.put(record)
         assert await world.standby() == [second]
+        assert [pin.spec.follows_volume for pin in await world.pins()] == [True]
 
 
 @pytest.mark.parametrize(("has_folder", "expected"), [(False, ["n1"]), (True, [])])

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s.api.manifests.unsupported_fields import ignored_fields
+from h9s.api.volumes import blackouts, storage
 from h9s.api.volumes import replication_records as records
-from h9s.api.volumes import storage
 from h9s.api.volumes.last_copies import ALLOW_LAST_COPY
+from h9s.api.volumes.replication import current_nodes
 from h9s.client.operations import create, delete, update, update_status
 from h9s.controllers.replication.decide import decide
 from h9s.controllers.replication.observed import ObservedVolume
@@ -18,6 +20,7 @@ from h9s.pki import ROLE_NODE, Identity
 from h9s.raft.snapshots.inspection import inspect
 from h9s.raft.snapshots.new_log import create_log
 from h9s.store.state_snapshot import with_revision_gap
+from tests.builders.metadata import named
 from tests.builders.nodes import node, ready_node
 from tests.builders.replicated_volumes import NOW, RECORD, VOLUME, current_record, database_claim
 from tests.unit.apiserver.support import SEED, CommitPath
@@ -151,3 +154,24 @@ def test_a_claim_that_will_get_no_volume_is_warned(world):
     for fine in (database_claim(), database_claim("ReadWriteMany", storage_class_name="nfs")):
         assert not world.decide(create(fine)).warnings
     assert not ignored_fields(replicated_class())
+
+
+def test_a_move_that_leaves_one_current_copy_is_warned(world):
+    def warnings(**spec: str) -> list[str]:
+        move = named(ClaimRestore, "move", "default", spec={"claim_name": "db", "move": True, **spec})
+        return [each.message for each in world.decide(create(move)).warnings]
+
+    (warning,) = warnings(node_name="n3")
+    assert warning.startswith("db will have only one current copy while 1Gi is copied to n3")
+    assert "If n1 fails" in warning
+    assert warnings(node_name="n3", storage_class_name="replicated") == [warning]
+    assert not warnings(node_name="n2")
+    assert not warnings(node_name="n3", storage_class_name="local-path")
+    assert not warnings(node_name="n3", claim_name="other")
+
+
+@pytest.mark.parametrize("survivor", ["n1", "n2"])
+def test_a_survivor_may_store_that_it_goes_on_alone(world, survivor):
+    world.commit(update_status(blackouts.granted(world.get(RECORD), survivor)))
+    write(world, survivor, blackouts.gone_on_alone(world.get(RECORD), survivor, NOW))
+    assert current_nodes(world.get(RECORD)) == [survivor] == [world.get(RECORD).status.primary]

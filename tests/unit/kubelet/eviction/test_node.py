@@ -5,7 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+from h9s._pb.core_pb2 import Pod
 from h9s.api import conditions
+from h9s.controllers.replication.failover import tolerating_disk_pressure
+from h9s.diagnosis.nodes import of_condition
+from h9s.diagnosis.verdict import Verdict
 from h9s.kubelet.kernel.directories import DiskUse
 from h9s.kubelet.settings.eviction import GI, MI
 from h9s.kubelet.volume_snapshots.captures import Captures
@@ -142,3 +146,42 @@ async def test_a_limit_evicts_new_pods_and_warns_those_from_before_the_upgrade(t
         assert (node.phase("old"), node.status("new").reason) == ("Running", "Evicted")
         assert not conditions.is_true(node.status("new").conditions, "DisruptionTarget")
         assert "used 2Gi, more than its limit of 1Gi. It stays" in node.events("EphemeralStorageExceeded")[0]
+
+
+@virtual
+async def test_a_pod_that_follows_its_volume_starts_although_the_node_has_evicted_its_predecessor(tmp_path):
+    def member(name: str) -> Pod:
+        pod = assigned_pod(uid=name, name=name)
+        pod.metadata.owner_references.add(kind="ReplicaSet", name="db", uid="db", controller=True)
+        return pod
+
+    async with Machine(tmp_path) as node:
+        node.foreign = 19 * GI
+        await asyncio.sleep(3)
+        node.put(member("first"))
+        await until(lambda: node.phase("first") == "Failed", seconds=15)
+        node.put(tolerating_disk_pressure(member("second")))
+        await until(lambda: node.phase("second") == "Running", seconds=15)
+        await asyncio.sleep(120)
+        assert node.running() == {"main-second-0"}
+
+
+@virtual
+async def test_the_condition_says_when_it_will_end_once_space_is_free(tmp_path):
+    def verdict() -> Verdict:
+        found = conditions.get(node.node().status.conditions, "DiskPressure")
+        assert found is not None
+        return of_condition("n1", found)
+
+    async with Machine(tmp_path) as node:
+        for _ in range(2):
+            node.foreign = 19 * GI
+            await asyncio.sleep(3)
+            assert verdict().next_step == "free up disk space on n1"
+            node.foreign = 0
+            await asyncio.sleep(6)
+            assert (
+                verdict().cause == "enough is available again, and DiskPressure ends 60s after the shortage"
+            )
+            assert verdict().next_step == "wait until n1 accepts new pods again"
+        await until(lambda: not node.pressure(), seconds=56)

@@ -1,6 +1,7 @@
 """When a machine tries its fence handler, and what waits for the result."""
 
 import asyncio
+import os
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
@@ -11,6 +12,7 @@ from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.volumes import replication
 from h9s.kubelet.replication import drbd, fence_trial, fencing, support
 from h9s.kubelet.replication import host as module
+from h9s.kubelet.replication.files import SPARE_BYTES, CopyFiles
 from h9s.kubelet.replication.observed import Step
 from tests.waiting import until
 
@@ -70,3 +72,40 @@ async def test_a_failed_trial_stops_only_new_copies_until_the_helper_can_start(r
     await host.renew_offer((), ())
     await until(lambda: not host.offer.refusal)
     await host.before(Step.CREATE)
+
+
+async def test_a_mount_on_a_full_disk_gets_the_spare_room_which_is_held_again_later(
+    host, tmp_path, monkeypatch
+):
+    spare = tmp_path / "replicated" / "spare"
+    spare.parent.mkdir()
+    await host.renew_offer((17400,), ())
+    await host.before(Step.MOUNT)
+    assert spare.stat().st_blocks * 512 >= SPARE_BYTES
+    with monkeypatch.context() as full:
+        full.setattr(os, "statvfs", lambda _: Mock(f_bavail=0, f_frsize=4096, f_blocks=1 << 20))
+        await host.renew_offer((17400,), ())
+        assert spare.exists()
+        await host.before(Step.MOUNT)
+        await host.renew_offer((17400,), ())
+        assert not spare.exists()
+    await host.renew_offer((17400,), ())
+    assert spare.exists()
+    await host.renew_offer((), ())
+    assert not spare.exists()
+
+
+async def test_the_offer_names_a_copy_that_was_set_aside_until_it_is_removed(host, tmp_path):
+    def announced() -> dict[str, str]:
+        annotations = {replication.NODE_OFFER: host.offer.annotation()}
+        return replication.folders_set_aside(Node(metadata=ObjectMeta(annotations=annotations)))
+
+    store = CopyFiles(tmp_path)
+    store.folder("my.volume", "a1").mkdir(parents=True)
+    store.set_aside(store.folder("my.volume", "a1"), is_outlived=True)
+    await host.renew_offer((), ())
+    folder = store.root / "set-aside" / "my.volume.a1-after-blackout"
+    assert announced() == {str(folder): "my.volume"}
+    folder.rmdir()
+    await host.renew_offer((), ())
+    assert not announced()

@@ -255,6 +255,7 @@ def test_notify_doctor_and_metrics_agree(cluster, record, ready, notified, found
         (Offer("install drbd-utils"), "Takes No Copies: install drbd-utils", [0, 1]),
         (Offer(fence_problem="noexec"), "Takes No Copies: noexec", [0, 1]),
         (Offer(unknown=("pv-old.1",)), "Unknown Copies: pv-old.1", [1, 1]),
+        (Offer(set_aside=("/set-aside/pv-old.1",)), "Copies Set Aside: /set-aside/pv-old.1", [1, 1]),
     ],
 )
 def test_the_offer_of_a_node_in_describe_and_doctor(cluster, howbectl, offer, words, counts):
@@ -266,3 +267,18 @@ def test_the_offer_of_a_node_in_describe_and_doctor(cluster, howbectl, offer, wo
     unused = doctor(cluster, "n1")
     cluster.put(bound_claim("db", "replicated"))
     assert [len(unused), len(doctor(cluster, "n1"))] == counts
+
+
+def test_a_volume_that_could_not_fail_over_is_not_shown_as_healthy(cluster, howbectl):
+    store(cluster, connected_record(), offer=Offer(fence_problem="noexec"))
+    assert "NoFailover" in howbectl("volume ls").stdout
+    for line in ("volume describe db", "why pvc db", "why"):
+        assert "could not fail over to n2: noexec" in howbectl(line).stdout
+
+
+def test_a_copy_that_was_set_aside_is_named_with_the_command_that_removes_it(cluster, howbectl):
+    store(cluster, connected_record(), offer=Offer(set_aside=("/set aside/pv-db.a", "/set aside/pv-db2.a")))
+    for line in ("volume describe db", "why pvc db"):
+        said = howbectl(line).stdout
+        assert "`rm -r '/set aside/pv-db.a'`" in said
+        assert "pv-db2" not in said
