@@ -57,7 +57,7 @@ def make_slice(number: int, endpoints: int, *, version: int = 0) -> services_pb2
 
 async def measure(services: int, changes: int) -> dict[str, float]:
     """Return the seconds of the first sync, and the median and 99th percentile of changes of one endpoint."""
-    state = ProxyState([_NODE])
+    state = ProxyState([_NODE], SystemClock())
     backend = NftablesBackend("h9s-benchmark")
     node = core_pb2.Node(metadata=meta_pb2.ObjectMeta(name=_NODE))
     node.spec.pod_cidr = "10.244.251.0/24"

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, NoReturn
 from h9s._pb import core_pb2, network_pb2, networking_pb2, services_pb2
 from h9s.api.ingress.routing.rules import Key
 from h9s.api.network import cluster_network
+from h9s.api.network.replacements import Waits
 from h9s.api.network.services import service_keys
 from h9s.client import Client
 from h9s.client.caches.shared_informers import SharedInformers
@@ -50,6 +51,7 @@ class ChangeTracker:
         self._networks = self._informers.of(network_pb2.ClusterNetwork)
         self._slices = self._informers.of(services_pb2.EndpointSlice)
         self._slices_by_service = Index(self._slices, service_keys)
+        self._waits = Waits(client.clock.monotonic)
         self._rules_changed = True
         self._changed_services: set[Key] = set()
         #: Set when `take_changes` has something new.
@@ -59,6 +61,7 @@ class ChangeTracker:
         self.namespaces.add_handler(self._on_rule_change)
         self._networks.add_handler(self._on_rule_change)
         self.services.add_handler(self._on_service_change)
+        self._slices.add_handler(self._waits.slice_changed)
         self._slices.add_handler(self._on_slice_change)
 
     async def run(self) -> NoReturn:
@@ -89,6 +92,16 @@ class ChangeTracker:
         """Return the EndpointSlices of a Service."""
         return self._slices_by_service.get(service)
 
+    def awaits_replacement(self, service: Key) -> bool:
+        """Return whether a replacement is on its way for the last pod of a Service."""
+        wait = self._waits.of(service)
+        return wait is not None and wait.notice is not None
+
+    def seconds_to_next_change(self) -> float | None:
+        """Return when `take_changes` will have something new although `changed` is not set, because the time
+        of a wait is up. Return None if no Service waits."""
+        return self._waits.seconds_to_next_end()
+
     def on_nodes_or_ingresses(self, handler: Callable[[], None]) -> None:
         """Call `handler` when an Ingress or a Node has changed."""
         for informer in (self.ingresses, self.nodes):
@@ -106,6 +119,7 @@ class ChangeTracker:
     def take_changes(self) -> Changes:
         """Return the changes since the last call."""
         self.changed.clear()
+        self._changed_services.update(self._waits.take_ended())
         changes = Changes(self._rules_changed, frozenset(self._changed_services))
         self._rules_changed = False
         self._changed_services.clear()

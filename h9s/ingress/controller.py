@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import NoReturn, Protocol
 
 from h9s.api.ingress.acme import opt_out_of
@@ -23,11 +24,11 @@ from h9s.client.events import EventRecorder
 from h9s.concurrency.time_limit import is_set_within
 from h9s.ingress import metrics
 from h9s.ingress.acme.challenges import ChallengeResponder
-from h9s.ingress.backends import Address, Backend, ServerSlots, backend_of, slot_commands
+from h9s.ingress.backends import Address, Backend, ServerSlots, backend_of, old_worker_commands, slot_commands
 from h9s.ingress.certificates import MISSING, CertificateReader
 from h9s.ingress.change_tracker import Changes, ChangeTracker
 from h9s.ingress.haproxy import HaproxyError
-from h9s.ingress.haproxy_config import Contents, ListenOptions, backend_name, render
+from h9s.ingress.haproxy_config import Contents, ListenOptions, backend_name, render, server_options
 from h9s.ingress.htpasswd import PasswordReader, PasswordSource
 from h9s.ingress.outside_hosts import LookUp, OutsideHosts, look_up, trusted_authorities
 
@@ -57,8 +58,8 @@ class LoadBalancer(Protocol):
         configuration stays in use."""
         ...
 
-    async def send_commands(self, commands: Sequence[str]) -> None:
-        """Change the running process. Raises HaproxyError."""
+    async def send_commands(self, commands: Sequence[str], for_old_workers: Sequence[str] = ()) -> None:
+        """Change the running process, and the workers of its earlier configurations. Raises HaproxyError."""
         ...
 
     async def save(self, files: Mapping[str, bytes]) -> None:
@@ -121,6 +122,8 @@ class Controller:
         self._slots: dict[str, ServerSlots] = {}
         #: The server slots of the running HAProxy, by backend.
         self._running: dict[str, ServerSlots] = {}
+        #: The options of its servers, by backend.
+        self._server_options: Mapping[str, str] = {}
         #: The files of the current configuration, rendered without endpoints. None if it is not known.
         self._structure: Mapping[str, bytes] | None = None
         #: Whether the files may differ from `_structure`, so that they must be rendered and compared.
@@ -161,7 +164,8 @@ class Controller:
     async def _keep_syncing(self) -> NoReturn:
         await self._tracker.wait_for_sync()
         while True:
-            wait = await self._sync()
+            delays = (await self._sync(), self._tracker.seconds_to_next_change())
+            wait = min((delay for delay in delays if delay is not None), default=None)
             await is_set_within(self._tracker.changed, wait)
             await asyncio.sleep(_BATCH_SECONDS)
 
@@ -211,14 +215,19 @@ class Controller:
                 if backend == before:
                     continue
             elif (service := services.get(*key)) and (before is None or key in changes.services):
-                backend = backend_of(service, service_backend.port, self._tracker.slices_of(key))
+                backend = backend_of(
+                    service,
+                    service_backend.port,
+                    self._tracker.slices_of(key),
+                    awaits_replacement=self._tracker.awaits_replacement(key),
+                )
             else:
                 continue
             name = backend_name(service_backend)
             # HAProxy may still have the slots of a backend that was removed for a moment.
             slots = self._slots.get(name) or self._running.get(name, ServerSlots())
             self._backends[service_backend] = backend
-            self._slots[name] = slots.with_addresses(backend.addresses)
+            self._slots[name] = slots.with_addresses(backend.addresses, is_waiting=backend.is_waiting)
             changed.append(name)
             if (
                 before is None
@@ -241,13 +250,12 @@ class Controller:
                     updated[name] = possible
                 else:
                     is_complete = False
-        await self._balancer.send_commands(
-            [
-                command
-                for name, slots in updated.items()
-                for command in slot_commands(name, self._running[name], slots)
-            ]
-        )
+        commands, for_old_workers = [], []
+        for name, slots in updated.items():
+            running = self._running[name]
+            commands += slot_commands(name, running, slots)
+            for_old_workers += old_worker_commands(name, running, slots, self._server_options[name])
+        await self._balancer.send_commands(commands, for_old_workers)
         self._running |= updated
         return is_complete
 
@@ -270,6 +278,7 @@ class Controller:
             await self._balancer.configure(render(contents, running, self._listen))
             self._has_failed = False
             self._structure, self._running, self._saved = structure, running, dict(running)
+            self._server_options = server_options(contents)
             logger.info("%d routes to %d services", len(rules.routes), len(self._backends))
         self._must_configure = False
         self._challenges.mark_applied()
@@ -279,13 +288,17 @@ class Controller:
         """Write the current endpoints into the configuration on disk, for a HAProxy that starts while the
         apiservers are unavailable. Return the seconds after which to continue, or None to continue after the
         next change."""
-        if self._structure is None or self._running == self._saved:
+        # Such a HAProxy must not hold requests, because nothing would tell it when to stop.
+        running = {
+            name: replace(slots, is_waiting=False) if slots.is_waiting else slots
+            for name, slots in self._running.items()
+        }
+        if self._structure is None or running == self._saved:
             return None
         wait = self._next_save - self._clock.monotonic()
         if wait > 0:
             return wait
         self._next_save = self._clock.monotonic() + _SAVE_SECONDS
-        running = dict(self._running)
         try:
             await self._balancer.save(render(self._contents(rules), running, self._listen))
         except HaproxyError as error:

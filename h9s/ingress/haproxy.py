@@ -217,19 +217,19 @@ class Haproxy:
                 await self._wait_for_worker(before)
         metrics.RELOADS.labels("done").inc()
 
-    async def send_commands(self, commands: Sequence[str]) -> None:
-        """Send commands to all workers, including the old ones. Raises HaproxyError if the current worker
-        rejects them."""
+    async def send_commands(self, commands: Sequence[str], for_old_workers: Sequence[str] = ()) -> None:
+        """Send commands to the current worker, and others to the old ones. Raises HaproxyError if the current
+        worker rejects them."""
         if not commands:
             return
         workers = await self._workers()
         metrics.COMMANDS.inc(len(commands))
-        for first in range(0, len(commands), _BATCH):
-            batch = commands[first : first + _BATCH]
-            for worker in workers.old:
-                # An old worker may have ended, or not have all the backends.
-                with contextlib.suppress(OSError):
+        for worker in workers.old:
+            # An old worker may have ended, or not have all the backends.
+            with contextlib.suppress(OSError):
+                for batch in _batches(for_old_workers):
                     await self._ask(_to_worker(worker, batch))
+        for batch in _batches(commands):
             try:
                 answer = await self._ask(_to_worker(workers.current, batch))
             except OSError as error:
@@ -487,6 +487,10 @@ def parse_workers(text: str) -> Workers:
                 current = int(words[0])
     failed = _FAILED_RELOADS.search(text)
     return Workers(current, tuple(old), int(failed[1]) if failed else 0)
+
+
+def _batches(commands: Sequence[str]) -> list[Sequence[str]]:
+    return [commands[first : first + _BATCH] for first in range(0, len(commands), _BATCH)]
 
 
 def _to_worker(worker: int, commands: Sequence[str]) -> str:

@@ -17,7 +17,7 @@ from importlib.resources import files
 
 from h9s.api.ingress.routing.annotations import BackendOptions
 from h9s.api.ingress.routing.rules import VERIFIED, Key, Match, Rules, ServiceBackend
-from h9s.ingress import access_log, forwarding
+from h9s.ingress import access_log, forwarding, holding
 from h9s.ingress.annotation_config import annotation_lines, answer, route_id, with_lua
 from h9s.ingress.backends import Backend, ServerSlots, server_name
 from h9s.ingress.certificate_list import (
@@ -132,6 +132,7 @@ def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenO
                 *_backends(contents, slots),
             ]
         ),
+        holding.SCRIPT: holding.SCRIPT_TEXT,
         certificate_file(None): contents.default_certificate,
         CERTIFICATE_LIST: _text(certificate_lines(names)),
     }
@@ -166,11 +167,12 @@ def _global(listen: ListenOptions, rules: Rules, *, has_scripts: bool) -> list[s
         f"    tune.http.maxhdr {_MAX_HEADERS}",
         # For WebSockets. `Haproxy` ends old workers sooner if there are many.
         "    hard-stop-after 24h",
+        *_indented(with_lua(f"lua-load-per-thread {holding.SCRIPT}")),
         *_indented(with_lua(f"lua-load-per-thread {_SCRIPTS}") if has_scripts else []),
         *([f"    user {listen.user}", f"    group {listen.user}"] if listen.user else []),
         "defaults",
         "    mode http",
-        "    timeout connect 2s",
+        f"    timeout connect {holding.ATTEMPT_SECONDS}s",
         "    timeout client 60s",
         "    timeout server 60s",
         "    timeout queue 10s",
@@ -182,7 +184,7 @@ def _global(listen: ListenOptions, rules: Rules, *, has_scripts: bool) -> list[s
         "    option idle-close-on-response",
         "    option http-keep-alive",
         "    option redispatch 1",
-        "    retries 10",
+        f"    retries {holding.RETRIES}",
         "    retry-on conn-failure empty-response",
         "    http-reuse safe",
     ]
@@ -322,12 +324,35 @@ def _backend_of_route(rules: Rules, match: Match) -> str:
     return backend_name(service_backend) if service_backend else _UNAVAILABLE
 
 
-def _backends(contents: Contents, slots: Mapping[str, ServerSlots]) -> list[str]:
+def server_options(contents: Contents) -> dict[str, str]:
+    """Return, by the name of each backend, what follows the address in the lines of its servers."""
     rules = contents.rules
+    annotated = _annotated_routes(rules)
+    found = {}
+    for service_backend, backend in contents.backends.items():
+        name = backend_name(service_backend)
+        matches = annotated.get(name)
+        asked = rules.origins[matches[0]].annotations.backend.protocol if matches else ""
+        protocol = service_backend.protocol or asked or backend.protocol
+        if protocol == VERIFIED:
+            found[name] = _VERIFIED.format(service_backend.service)
+        else:
+            found[name] = _SERVER_OPTIONS.get(protocol, "")
+    return found
+
+
+def _annotated_routes(rules: Rules) -> dict[str, list[Match]]:
+    """Return the routes whose annotations change their backend, by its name."""
     annotated: dict[str, list[Match]] = defaultdict(list)
     for match, origin in rules.origins.items():
         if origin.annotations.backend != BackendOptions():
             annotated[_backend_of_route(rules, match)].append(match)
+    return annotated
+
+
+def _backends(contents: Contents, slots: Mapping[str, ServerSlots]) -> list[str]:
+    rules = contents.rules
+    annotated, of_servers = _annotated_routes(rules), server_options(contents)
     by_name = {backend_name(service_backend): service_backend for service_backend in contents.backends}
     lines = []
     for name in sorted({*by_name, *annotated} - _FIXED_BACKENDS.keys()):
@@ -338,39 +363,42 @@ def _backends(contents: Contents, slots: Mapping[str, ServerSlots]) -> list[str]
             options = origin.annotations.backend
             lines += _indented(annotation_lines(origin.ingress[0], options, matches, contents.users))
         if service_backend := by_name.get(name):
-            lines += _servers(
-                service_backend, contents.backends[service_backend], slots[name], options.protocol
-            )
+            lines += _servers(contents.backends[service_backend], slots[name], of_servers[name])
+            lines += _indented(_attempts(service_backend, options, of_servers[name]))
+            if service_backend.namespace:
+                lines += _indented(holding.backend_lines(is_waiting=slots[name].is_waiting))
     for name, rule in _FIXED_BACKENDS.items():
         lines += [f"backend {name}", f"    {rule}"]
     return lines
 
 
-def _servers(
-    service_backend: ServiceBackend, backend: Backend, slots: ServerSlots, protocol: str
-) -> list[str]:
-    protocol = service_backend.protocol or protocol or backend.protocol
-    options = (
-        _VERIFIED.format(service_backend.service)
-        if protocol == VERIFIED
-        else _SERVER_OPTIONS.get(protocol, "")
-    )
+def _servers(backend: Backend, slots: ServerSlots, options: str) -> list[str]:
     lines = (
         ["    balance source", "    hash-type consistent"]
         if backend.is_sticky
         else ["    balance roundrobin"]
     )
-    if service_backend.protocol or not service_backend.namespace:
-        # Only a sign-in service has a protocol of its own, or no namespace. It gets few retries, because each
-        # further attempt at its only address takes a second.
-        lines.append("    retries 2")
     for number, address in enumerate(slots.addresses):
         # A free slot needs some address. It is never used, because the server is disabled.
         if address is None:
             lines.append(f"    server {server_name(number)} 127.0.0.1:1{options} disabled")
         else:
-            host = f"[{address.host}]" if ":" in address.host else address.host
-            lines.append(f"    server {server_name(number)} {host}:{address.port}{options}")
+            lines.append(f"    server {server_name(number)} {address}{options}")
+    return lines
+
+
+def _attempts(service_backend: ServiceBackend, annotated: BackendOptions, options: str) -> list[str]:
+    """Return the lines for a backend whose attempts to connect differ from the defaults. `options` are those
+    of its servers."""
+    lines = []
+    is_outside = not service_backend.namespace
+    if (is_outside or options.startswith(" ssl ")) and not annotated.connect_timeout:
+        # This time includes the handshake of TLS.
+        lines.append("timeout connect 2s")
+    if service_backend.protocol or is_outside:
+        # Only a sign-in service has a protocol of its own, or no namespace. It gets few retries, because
+        # scripts.lua decides how long to go on asking.
+        lines.append("retries 2")
     return lines
 
 

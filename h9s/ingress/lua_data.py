@@ -15,6 +15,7 @@ from h9s.api.ingress.auth_urls import REQUEST_HOST
 from h9s.api.ingress.routing.annotations import BackendOptions
 from h9s.api.ingress.routing.path_patterns import MATCH_LIMIT, pattern_of
 from h9s.api.ingress.routing.rules import Match, Rules, ServiceBackend
+from h9s.api.network.replacements import WAIT_SECONDS
 from h9s.ingress.htpasswd import PasswordSource, Users
 
 #: In the maps and the scripts: all hosts without a rule.
@@ -62,7 +63,7 @@ def render_data(
     data = {
         "sites": {host or ANY_HOST: _site(routes) for host, routes in by_host.items()},
         "questions": {
-            "/".join(one.ingress): _question(one.annotations.backend)
+            "/".join(one.ingress): _question(one.annotations.backend, one.asks)
             for one in rules.origins.values()
             if one.asks
         },
@@ -78,7 +79,7 @@ def _length(match: Match) -> int:
     return len(match.path.rstrip("/") or "/")
 
 
-def _question(options: BackendOptions) -> dict[str, Any]:
+def _question(options: BackendOptions, service: ServiceBackend) -> dict[str, Any]:
     """Return how to ask the sign-in service of an Ingress. The headers are those of ingress-nginx."""
     auth = options.external_auth
     assert auth is not None
@@ -106,6 +107,8 @@ def _question(options: BackendOptions) -> dict[str, Any]:
         "reserved": {name.replace("_", "-"): True for name in auth.response_headers},
         "always_sets_cookies": auth.always_sets_cookies,
         "seconds": min(options.idle_timeout or _ANSWER_SECONDS, _ANSWER_SECONDS),
+        # Only a service in the cluster has a namespace, and pods that may be replaced.
+        "wait_seconds": WAIT_SECONDS if service.namespace else 0,
     }
 
 

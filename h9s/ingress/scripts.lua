@@ -292,6 +292,28 @@ local function answer_to(request, seconds)
     return status, headers
 end
 
+-- Whether the backend holds requests, because a replacement is on its way. holding.py explains that.
+local function is_holding(backend)
+    local server = core.backends[backend].servers["waiting"]
+    return server ~= nil and server:get_stats().status ~= "MAINT"
+end
+
+-- Asks again for as long as the service's pods take no connection, because one may be lost or starting. A
+-- question that has reached the service is never repeated here.
+local function patient_answer_to(txn, request, question)
+    local backend = txn:get_var("txn.asks")
+    local give_up_at = core.now().sec + question.wait_seconds
+    while true do
+        local is_held = is_holding(backend)
+        local status, headers = answer_to(request, question.seconds + (is_held and question.wait_seconds or 0))
+        local is_unreached = status == 503 and not headers["h9s-answered"]
+        if not is_unreached or core.now().sec >= give_up_at then return status, headers end
+        -- The service has no pod and expects none, or too many questions wait already.
+        if txn.f:nbsrv(backend) == 0 or (is_held and is_holding(backend)) then return status, headers end
+        core.msleep(200)
+    end
+end
+
 local function refuse(txn, status, text, headers)
     local reply = txn:reply({ status = status, body = text .. "\n" })
     reply:add_header("content-type", "text/plain")
@@ -322,7 +344,7 @@ core.register_action("ask", { "http-req" }, function(txn)
     local question = data.questions[txn:get_var("txn.route"):match("|([^|]*)")]
     local variables, sent = variables_of(txn), txn.http:req_get_headers()
     if not variables then return refuse(txn, 400, "This host is not allowed.") end
-    local status, answered = answer_to(request_for(txn, question, variables, sent), question.seconds)
+    local status, answered = patient_answer_to(txn, request_for(txn, question, variables, sent), question)
     if not (status and answered["h9s-answered"]) then
         local unreached = "cannot be reached: it has no ready pod, or the connection or TLS has failed."
         return refuse(txn, 500, "The sign-in service " .. (status == 503 and unreached or "does not answer."))

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from h9s._pb import services_pb2
+from h9s.api.network.replacements import replaced_pods
 from h9s.proxy.service_rules import EndpointAddress
 
 
@@ -27,6 +28,8 @@ class Candidate:
     local: bool
     #: Whether the EndpointSlice names no node for it.
     has_no_node: bool
+    #: The uid of its pod, or "".
+    pod: str
 
 
 def candidates(
@@ -65,6 +68,13 @@ def choose_local(known: Sequence[Candidate]) -> tuple[EndpointAddress, ...]:
     return choose([each for each in known if each.local])
 
 
+def without_replaced(known: Sequence[Candidate], notice: services_pb2.EndpointSlice) -> list[Candidate]:
+    """Return the endpoints without those whose replacement the notice announces. They are about to stop, or
+    cannot be reached."""
+    replaced = replaced_pods(notice)
+    return [each for each in known if each.ready or not (each.terminating or each.pod in replaced)]
+
+
 def is_ipv4(address: str) -> bool:
     """Return whether this is an IPv4 address; the proxy supports no others."""
     try:
@@ -84,6 +94,7 @@ def _candidate(endpoint: services_pb2.Endpoint, port: int, nodes: frozenset[str]
         terminating=conditions.terminating,
         local=endpoint.node_name in nodes,
         has_no_node=not endpoint.node_name,
+        pod=endpoint.target_ref.uid,
     )
 
 

@@ -12,6 +12,7 @@ from h9s._pb import core_pb2, network_pb2, services_pb2
 from h9s.client import Client
 from h9s.client.caches.shared_informers import CheckpointFile, SharedInformers
 from h9s.clock import Clock
+from h9s.concurrency.time_limit import is_set_within
 from h9s.proxy import metrics
 from h9s.proxy.backend import Backend, BackendError
 from h9s.proxy.health_checks import HealthChecks
@@ -54,7 +55,7 @@ class Proxy:
         self._reporter = client.proxies.reporter(name)
         self._open_backend = open_backend
 
-        self._state = ProxyState(nodes)
+        self._state = ProxyState(nodes, clock)
         self._health_checks = HealthChecks()
         #: For the metrics: the numbers of frontends and endpoints of each Service.
         self._counts: dict[ServiceKey, tuple[int, int]] = {}
@@ -123,7 +124,7 @@ class Proxy:
 
     async def _apply_changes(self, backend: Backend) -> NoReturn:
         while True:
-            await self._changed.wait()
+            await is_set_within(self._changed, self._state.seconds_to_next_change())
             self._changed.clear()
             revision = self._revision()
             changes = self._state.take_changes()

@@ -77,6 +77,9 @@ class Frontend:
     keeps_client_address: bool = False
     #: Whether a proxy that cannot keep that address forwards the client all the same.
     may_hide_client_address: bool = False
+    #: Whether a new connection waits instead of being refused, because a replacement is on its way or may
+    #: not listen yet. Only for TCP.
+    holds_connections: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +110,8 @@ class ServiceRules:
     other_ports: OtherPorts | None = None
     #: The warning that some endpoints cannot see the addresses of clients, or "".
     client_warning: str = ""
+    #: The cluster IP, if connections to the ports that the Service does not list wait too; else "".
+    held_address: str = ""
 
     @property
     def keeps_client_address(self) -> bool:

@@ -14,11 +14,13 @@ from dataclasses import replace
 from typing import TypeAlias
 
 from h9s._pb import core_pb2, network_pb2, services_pb2
+from h9s.api.network.replacements import Wait, Waits, holds_connections
 from h9s.api.network.services import accepts_external_traffic, service_of
 from h9s.api.stacks.stack_labels import has_all_ports, keeps_client_address, requires_client_address
 from h9s.client.informer import key_of
+from h9s.clock import Clock
 from h9s.proxy.client_paths import keeping_addresses, paths_of
-from h9s.proxy.endpoints import Candidate, candidates, choose, choose_local, is_ipv4
+from h9s.proxy.endpoints import Candidate, candidates, choose, choose_local, is_ipv4, without_replaced
 from h9s.proxy.service_rules import (
     NO_RULES,
     PROTOCOLS,
@@ -46,12 +48,14 @@ def rules_of(
     slices: Iterable[services_pb2.EndpointSlice],
     nodes: frozenset[str],
     paths: ClientPaths | None = None,
+    wait: Wait | None = None,
 ) -> ServiceRules:
     """Return a Service's rules on the machine with these nodes, if no other Service claims the same address
     and port.
 
     `paths` says which other machines a client's packets can reach with their source address unchanged. It is
-    given only for a Service that keeps clients' addresses.
+    given only for a Service that keeps clients' addresses. `wait` is given if the Service has lost its last
+    pod a moment ago, and holds connections.
     """
     spec = service.spec
     if spec.type == "ExternalName" or spec.cluster_ip == "None":
@@ -67,6 +71,9 @@ def rules_of(
         if protocol not in PROTOCOLS:
             continue
         known = candidates(slices, port.name, protocol, nodes)
+        if wait is not None and wait.notice is not None:
+            known = without_replaced(known, wait.notice)
+        holds = protocol == "TCP" and _holds(wait, known)
         if has_all_ports(service) and not choose(known):
             # With no ready endpoint, a stack's Service uses the others. As in Docker, a container can be
             # reached before it is healthy, because it may need connections to become healthy.
@@ -75,7 +82,8 @@ def rules_of(
         here.update(each.endpoint.address for each in known if each.local)
         # Terminating endpoints may still get traffic, but do not count for load balancers' health checks.
         ready_here.update(each.endpoint.address for each in known if each.local and each.ready)
-        frontends.extend(_frontends(service, port, protocol, known))
+        found = _frontends(service, port, protocol, known)
+        frontends.extend((replace(each, holds_connections=True) for each in found) if holds else found)
     has_check = spec.external_traffic_policy == "Local" and spec.health_check_node_port
     # If two frontends have the same key, the first one wins: `reversed` makes the dict store it last.
     rules = ServiceRules(
@@ -83,10 +91,27 @@ def rules_of(
         health_check=HealthCheck(spec.health_check_node_port, len(ready_here)) if has_check else None,
         local_addresses=frozenset(local_addresses),
         other_ports=_other_ports(frontends) if has_all_ports(service) else None,
+        held_address=_held_address(frontends) if has_all_ports(service) else "",
     )
     if paths is None:
         return rules
     return keeping_addresses(rules, paths, here, is_required=requires_client_address(service))
+
+
+def _holds(wait: Wait | None, known: Iterable[Candidate]) -> bool:
+    """Return whether new connections wait: while a replacement is on its way, and then for the rest of the
+    wait. That is because a pod without a probe is ready before its program listens."""
+    if wait is None:
+        return False
+    return wait.notice is not None or any(each.ready for each in known)
+
+
+def _held_address(frontends: Iterable[Frontend]) -> str:
+    """Return the cluster IP if its frontends hold connections, or else ""."""
+    for each in frontends:
+        if each.kind is AddressKind.CLUSTER_IP and each.holds_connections:
+            return each.key.address
+    return ""
 
 
 def _other_ports(frontends: Iterable[Frontend]) -> OtherPorts | None:
@@ -159,11 +184,12 @@ class ProxyState:
     """The objects that a proxy's rules depend on. `take_changes` returns the rules that have changed since
     its last call."""
 
-    def __init__(self, nodes: Iterable[str]) -> None:
+    def __init__(self, nodes: Iterable[str], clock: Clock) -> None:
         """Start without objects, for the `nodes` on this machine."""
         self._nodes = frozenset(nodes)
         self._services: dict[ServiceKey, services_pb2.Service] = {}
         self._slices: defaultdict[ServiceKey, dict[str, services_pb2.EndpointSlice]] = defaultdict(dict)
+        self._waits = Waits(clock.monotonic)
         self._all_nodes: dict[str, core_pb2.Node] = {}
         self._network = network_pb2.ClusterNetwork()
         #: The rules that each Service would have if no other one claimed its addresses and ports.
@@ -207,6 +233,7 @@ class ProxyState:
         self, old: services_pb2.EndpointSlice | None, new: services_pb2.EndpointSlice | None
     ) -> None:
         """Note that an EndpointSlice was created, changed or deleted."""
+        self._waits.slice_changed(old, new)
         for obj in (old, new):
             key = None if obj is None else service_of(obj)
             if obj is None or key is None:
@@ -240,8 +267,14 @@ class ProxyState:
             key for key, service in self._services.items() if addresses & set(service.spec.cluster_ips)
         }
 
+    def seconds_to_next_change(self) -> float | None:
+        """Return when rules may change although no object does, because the time of a wait is up. Return None
+        if no Service waits."""
+        return self._waits.seconds_to_next_end()
+
     def take_changes(self) -> Changes:
         """Return the rules that have changed since the last call."""
+        self._dirty.update(self._waits.take_ended())
         self._update_paths()
         affected = self._dirty | self._recompute()
         self._dirty = set()
@@ -278,7 +311,8 @@ class ProxyState:
             before = {each.key for each in self._computed.get(key, NO_RULES).frontends}
             slices = self._slices.get(key, {}).values()
             paths = self._paths if key in self._keeping else None
-            rules = NO_RULES if service is None else rules_of(service, slices, self._nodes, paths)
+            wait = self._waits.of(key) if service is not None and holds_connections(service) else None
+            rules = NO_RULES if service is None else rules_of(service, slices, self._nodes, paths, wait)
             rules = self._without_dns(rules)
             after = {each.key for each in rules.frontends}
             if service is None:

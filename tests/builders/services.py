@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from h9s._pb import meta_pb2, network_pb2, services_pb2
+from h9s.api.network.replacements import NOTICE
 from h9s.apiserver.settings import default_network
 from tests.builders.metadata import meta
 
@@ -43,6 +44,14 @@ def endpoint_slice(*endpoints, of="web", namespace="default", name="", ports=(),
         endpoints=endpoints,
         ports=ports,
     )
+
+
+def notice(*replaced, of="web"):
+    """Return the slice which says that a replacement is on its way for the pods with these uids."""
+    made = endpoint_slice(of=of, name=f"{of}-waiting")
+    made.ClearField("ports")
+    made.metadata.annotations[NOTICE] = ",".join(replaced)
+    return made
 
 
 def services(*many):

@@ -10,6 +10,7 @@ import ipaddress
 
 from h9s._pb import services_pb2
 from h9s.api import rules
+from h9s.api.network.replacements import HOLD_CONNECTIONS
 from h9s.api.network.services import (
     HEADLESS,
     accepts_external_traffic,
@@ -85,6 +86,8 @@ def service_errors(service: services_pb2.Service) -> FieldErrors:
     errors += check.recent(_choice_errors(spec))
     wanted = service.metadata.annotations.get(CLIENT_ADDRESS, KEEP)
     errors += check.recent(check.enum(f"metadata.annotations[{CLIENT_ADDRESS}]", wanted, (KEEP,)))
+    holds = service.metadata.annotations.get(HOLD_CONNECTIONS, "true")
+    errors += check.recent(check.enum(f"metadata.annotations[{HOLD_CONNECTIONS}]", holds, ("true", "false")))
     return errors + _address_errors(spec) + _load_balancer_errors(spec) + _service_port_errors(spec)
 
 

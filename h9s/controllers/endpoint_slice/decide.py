@@ -8,14 +8,16 @@ again after it was listed as not ready.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
-from itertools import islice
+from dataclasses import dataclass, replace
+from itertools import chain, islice
 
 from h9s._pb import api_pb2, core_pb2, services_pb2
 from h9s.api.kinds import ApiObject
+from h9s.api.network.replacements import is_notice
 from h9s.api.network.services import HEADLESS_LABEL, MANAGED_BY_LABEL, is_headless, selects_pods
 from h9s.client import operations
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
+from h9s.controllers.endpoint_slice import replacements
 from h9s.controllers.endpoint_slice.desired_endpoints import (
     endpoints_of_pods,
     is_mirrored,
@@ -56,6 +58,12 @@ class ObservedSlices:
     zones: Mapping[str, str]
     is_taken: Callable[[str], bool]
     namespace_active: bool = True
+    #: Those of the pods' nodes that are not ready.
+    unready_nodes: frozenset[str] = frozenset()
+    #: Returns whether a workload wants a pod that the Service selects.
+    is_wanted: Callable[[], bool] = lambda: False
+    #: If the Service waits for a replacement: how much longer it may.
+    wait_seconds_left: float = 0.0
 
 
 def decide_slices(observed: ObservedSlices) -> Decision:
@@ -69,9 +77,27 @@ def decide_slices(observed: ObservedSlices) -> Decision:
         return _clear(observed, FROM_PODS, services_pb2.Service, service)
     wanted = endpoints_of_pods(service, observed.pods, observed.zones)
     owner = SliceOwner(service, observed.name, FROM_PODS, labels_of(service, service))
-    pending = writes(owner, wanted, _slices_managed_by(observed, FROM_PODS), is_taken=observed.is_taken)
+    own = _slices_managed_by(observed, FROM_PODS)
+    stored = [each for each in own if not is_notice(each)]
+    notices = [each for each in own if is_notice(each)]
     known = {pod.metadata.uid: pod for pod in observed.pods}
-    return _commit(pending, service, lambda endpoint: known[endpoint.target.uid])
+    selected = replacements.ObservedPods(known, wanted, observed.unready_nodes, observed.is_wanted)
+    pending = writes(owner, wanted, stored, is_taken=observed.is_taken)
+
+    def commit(all_writes: Iterable[SliceWrite]) -> Decision:
+        return _commit(all_writes, service, lambda endpoint: known[endpoint.target.uid])
+
+    if notices and observed.wait_seconds_left > 0 and replacements.continues_wait(selected):
+        return replace(commit(pending), requeue_after=observed.wait_seconds_left)
+    # If the writes need several commits, a notice comes with the first one and goes with the last one.
+    if notices:
+        return commit(chain(pending, [SliceWrite(notice, None) for notice in notices]))
+    if replacements.begins_wait(selected, stored):
+        notice = replacements.new_notice(service, selected, FROM_PODS)
+        # Somebody else's slice of that name must not keep the endpoints from being written.
+        if not observed.is_taken(notice.metadata.name):
+            return commit(chain([SliceWrite(None, notice)], pending))
+    return commit(pending)
 
 
 def decide_mirrored(observed: ObservedSlices) -> Decision:

@@ -7,6 +7,8 @@ are:
     services, node-ports      address and port -> the chain that picks an endpoint
     other-ports               address -> the same for all ports that a Service with h9s.io/all-ports omits
     refused, refused-ports    the same without an endpoint -> reject or drop
+    held, held-ports          sets of the TCP frontends whose new connections wait instead of being refused
+    held-addresses            the same for all ports of a Service with h9s.io/all-ports
     after-*                   for a connection that has its endpoint: record the session affinity,
                               masquerade so that answers come back through this machine
 """
@@ -61,7 +63,7 @@ class ServiceChains:
     chains: dict[str, tuple[Rule, ...]] = field(default_factory=dict)
     #: The duration of session affinity, in seconds, by the name of its map.
     affinities: dict[str, int] = field(default_factory=dict)
-    #: Verdicts by map and key.
+    #: Verdicts by map and key. In a set, the verdict is "".
     elements: dict[tuple[str, str], str] = field(default_factory=dict)
 
 
@@ -79,6 +81,8 @@ def chains_of(service: ServiceKey, rules: ServiceRules) -> ServiceChains:
         entries = ", ".join(f"{n} : {endpoint}" for n, endpoint in enumerate(endpoints))
         chains.chains[name] = (f"dnat ip to numgen random mod {len(endpoints)} map {{ {entries} }}",)
         chains.elements["other-ports", address] = f"goto {name}"
+    if rules.held_address:
+        chains.elements["held-addresses", rules.held_address] = ""
     return chains
 
 
@@ -113,10 +117,10 @@ class _ChainBuilder:
 
     def build(self) -> None:
         frontend = self._frontend
+        if frontend.holds_connections:
+            self._held_element()
         if not frontend.internal.endpoints and not frontend.external.endpoints:
-            self._element(
-                "refused", f"goto {REFUSE_INSIDE}" if frontend.drops_without_endpoint else f"goto {REFUSE}"
-            )
+            self._element("refused", self._without_endpoint())
             return
         entry = self._pick_from(frontend.internal)
         if self._keeps_address or frontend.external != frontend.internal:
@@ -135,6 +139,13 @@ class _ChainBuilder:
     def affinity(self, group: EndpointGroup) -> str:
         """Return the name of the session affinity map."""
         return f"affinity/{self._frontend.affinity_seconds}/{self._scope(group)}/{self._name}"
+
+    def _without_endpoint(self) -> str:
+        """Return the verdict for a new connection that has nowhere to go."""
+        if self._frontend.holds_connections:
+            # The client repeats its first packet.
+            return "drop"
+        return f"goto {REFUSE_INSIDE}" if self._frontend.drops_without_endpoint else f"goto {REFUSE}"
 
     def _pick_from(self, group: EndpointGroup) -> str:
         """Return a verdict that picks one of the endpoints, or "" if there are none."""
@@ -200,6 +211,14 @@ class _ChainBuilder:
         else:
             ports = {"services": "node-ports", "refused": "refused-ports"}[name]
             self._result.elements[ports, f"{self._protocol} . {port}"] = verdict
+
+    def _held_element(self) -> None:
+        """Add the frontend to the set `held`, or for a node port to `held-ports`."""
+        address, _, port = self._frontend.key
+        if address:
+            self._result.elements["held", f"{address} . {port}"] = ""
+        else:
+            self._result.elements["held-ports", f"{port}"] = ""
 
     def _after_element(self, verdict: str) -> None:
         """Add the frontend to the map that is consulted when a connection has its endpoint."""

@@ -45,6 +45,9 @@ table {FAMILY} TABLE {{
   map after-tcp-ports {{ type inet_service : verdict; }}
   map after-udp-ports {{ type inet_service : verdict; }}
   map after-sctp-ports {{ type inet_service : verdict; }}
+  set held {{ type ipv4_addr . inet_service; }}
+  set held-ports {{ type inet_service; }}
+  set held-addresses {{ type ipv4_addr; }}
   set hairpin {{ type ipv4_addr . ipv4_addr; }}
   set node-addresses {{ type ipv4_addr; }}
   set own-pod-ranges {{ type ipv4_addr; flags interval; }}
@@ -74,7 +77,16 @@ table {FAMILY} TABLE {{
     ip daddr . meta l4proto . th dport vmap @refused
     ip daddr @node-addresses meta l4proto . th dport vmap @refused-ports
   }}
+  # A new pod refuses connections until its program listens. A client that does not hear of that tries again.
+  chain hide-refusals {{
+    ct direction original return
+    ct status assured return
+    meta l4proto tcp ct original ip daddr . ct original proto-dst @held drop
+    meta l4proto tcp ct original ip daddr @node-addresses ct original proto-dst @held-ports drop
+    ct original ip daddr @held-addresses drop
+  }}
   chain reject-unknown {{
+    meta l4proto tcp ip daddr @held-addresses drop
     ip daddr @{SERVICE_RANGES} fib daddr type != local goto {REFUSE}
   }}
   chain after-tcp {{
@@ -106,10 +118,12 @@ table {FAMILY} TABLE {{
   chain reject-prerouting {{
     type filter hook prerouting priority -110; policy accept;
     ct state new goto reject-services
+    tcp flags rst ct status dnat goto hide-refusals
   }}
   chain reject-output {{
     type filter hook output priority -110; policy accept;
     ct state new goto reject-services
+    tcp flags rst ct status dnat goto hide-refusals
   }}
   # Before the howbelet's host ports, which are open at all addresses of the machine.
   chain dnat-prerouting {{

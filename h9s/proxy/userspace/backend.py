@@ -114,7 +114,7 @@ class UserspaceBackend:
             key: frontend
             for frontend in rules.frontends
             # Without a listener, the kernel refuses the clients of a frontend that has no endpoints.
-            if frontend.internal.endpoints or frontend.external.endpoints
+            if frontend.internal.endpoints or frontend.external.endpoints or frontend.holds_connections
             for key in self._keys(frontend)
         }
         before = self._of_service.pop(service, set())

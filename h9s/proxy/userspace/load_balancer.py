@@ -32,6 +32,11 @@ class LoadBalancer:
         """Use these endpoints and addresses from now on."""
         self._frontend, self._machine = frontend, machine
 
+    @property
+    def holds_connections(self) -> bool:
+        """Whether a connection that no endpoint accepts should wait for one."""
+        return self._frontend.holds_connections
+
     def has_endpoint(self, endpoint: EndpointAddress) -> bool:
         """Return whether the frontend still has this endpoint."""
         return endpoint in self._frontend.internal.endpoints or endpoint in self._frontend.external.endpoints

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
+from collections.abc import Callable
 from contextlib import suppress
 from typing import cast
 
@@ -21,6 +22,10 @@ logger = logging.getLogger(__name__)
 
 #: How long one endpoint may take to accept a connection.
 _CONNECT_SECONDS = 3.0
+#: How often a connection that waits for a replacement is tried again, in seconds.
+_HOLD_SECONDS = 0.1
+#: With more connections than this at one address and port, none of them waits.
+_MAX_HELD = 1000
 _BACKLOG = 1024
 _HIGH_WATER_BYTES = 256 << 10
 #: TCP keepalive: after a minute without data, six probes, ten seconds apart.
@@ -44,11 +49,18 @@ class TcpListener:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             sock.bind((self.key.address, self.key.port))
             self._server = await loop.create_server(
-                lambda: _Client(self.load_balancer, self._connections), sock=sock, backlog=_BACKLOG
+                lambda: _Client(self.load_balancer, self._connections, self._may_hold),
+                sock=sock,
+                backlog=_BACKLOG,
             )
         except BaseException:
             sock.close()
             raise
+
+    def _may_hold(self) -> bool:
+        """Return whether a connection that no endpoint has accepted should wait."""
+        is_open = self._server is not None and self._server.is_serving()
+        return is_open and self.load_balancer.holds_connections and len(self._connections) <= _MAX_HELD
 
     def endpoints_changed(self) -> None:
         """Do nothing, because open connections keep their endpoints."""
@@ -159,10 +171,13 @@ class _Side(asyncio.Protocol):
 class _Client(_Side):
     """The client's side."""
 
-    def __init__(self, load_balancer: LoadBalancer, connections: set[_Client]) -> None:
+    def __init__(
+        self, load_balancer: LoadBalancer, connections: set[_Client], may_hold: Callable[[], bool]
+    ) -> None:
         super().__init__()
         self._load_balancer = load_balancer
         self._connections = connections
+        self._may_hold = may_hold
         self._task: asyncio.Task[None] | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -192,6 +207,15 @@ class _Client(_Side):
         assert transport is not None
         peer = transport.get_extra_info("peername")
         client = str(peer[0]) if peer else ""
+        while not await self._try_endpoints(client):
+            if not self._may_hold():
+                metrics.REFUSALS.inc()
+                transport.abort()
+                return
+            await asyncio.sleep(_HOLD_SECONDS)
+
+    async def _try_endpoints(self, client: str) -> bool:
+        """Forward the connection to the first endpoint that accepts it, and return False if none does."""
         endpoints = self._load_balancer.endpoints_for(client) if client else []
         for endpoint in endpoints:
             server = await _connect(endpoint)
@@ -199,9 +223,8 @@ class _Client(_Side):
                 continue
             self._load_balancer.record(client, endpoint)
             self.connect(server)
-            return
-        metrics.REFUSALS.inc()
-        transport.abort()
+            return True
+        return False
 
 
 def _enable_keepalive(transport: asyncio.Transport) -> None:

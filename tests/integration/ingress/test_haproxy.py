@@ -15,7 +15,7 @@ import uvloop
 from h9s.api.ingress.routing.rules import ServiceBackend
 from h9s.clock import SystemClock
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.ingress.backends import Address, ServerSlots, slot_commands
+from h9s.ingress.backends import Address, ServerSlots, old_worker_commands, slot_commands
 from h9s.ingress.haproxy import Haproxy, HaproxyError, parse_workers, running_haproxies
 from h9s.ingress.haproxy_config import MAIN, ListenOptions, backend_name, render
 from h9s.ingress.haproxy_watch import watch_haproxy
@@ -153,7 +153,10 @@ async def test_no_request_fails_while_configurations_change(tmp_path, listening)
             # Those that only finish their connections learn of endpoints too.
             other = await Upstream("other").start()
             slots = slots_of(of)[name]
-            await haproxy.send_commands(slot_commands(name, slots, slots.with_addresses(at(other))))
+            later = slots.with_addresses(at(other))
+            await haproxy.send_commands(
+                slot_commands(name, slots, later), old_worker_commands(name, slots, later, "")
+            )
             async with asyncio.timeout(TIMEOUT_SECONDS):
                 while set(answers[-30:]) != {"other"}:
                     await answers.renew()

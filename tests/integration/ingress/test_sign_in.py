@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
+from unittest import mock
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -12,6 +13,7 @@ import pytest_asyncio
 
 from cluster.slowness import scaled
 from h9s import pki
+from h9s.ingress import lua_data
 from h9s.ingress.backends import Address, Backend
 from h9s.ingress.outside_hosts import trusted_authorities
 from tests.builders.ingress import path
@@ -121,6 +123,9 @@ async def world(tmp_path_factory, sso):
         await asyncio.start_server(sso.serve, "127.0.0.1", secure, ssl=context),
         annotated(folder, INGRESSES, others=others | {"empty": Backend()}) as running,
     ):
+        # A service whose pod takes no connection is asked again and again, which the tests need not wait for.
+        with mock.patch.object(lua_data, "WAIT_SECONDS", 1):
+            await running.configure()
         yield running
 
 

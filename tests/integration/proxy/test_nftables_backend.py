@@ -17,12 +17,14 @@ import pytest
 
 from cluster.slowness import scaled
 from h9s._pb import services_pb2
+from h9s.api.stacks.stack_labels import ALL_PORTS, STACK_LABEL
 from h9s.clock import SystemClock
 from h9s.network.conntrack import TCP, Conntrack
 from h9s.proxy.nftables.backend import NftablesBackend, clean_up
 from h9s.proxy.nftables.conntrack_cleanup import delete_unanswered
 from h9s.proxy.state import ProxyState
 from h9s.virtual_ip.interface import KernelInterface
+from tests.builders.services import notice
 from tests.integration.proxy.hosts import (
     NODE_ADDRESS,
     OUTSIDE_ADDRESS,
@@ -52,7 +54,7 @@ class Proxy:
     def __init__(self, machine: Machine, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
         self._run = run
         self.machine = machine
-        self.state = ProxyState(["n1"])
+        self.state = ProxyState(["n1"], SystemClock())
         self.backend = self._make()
         self._known: dict[str, Any] = {}
         self.state.node_changed(None, own_node())
@@ -77,11 +79,15 @@ class Proxy:
                 self.state.slice_changed(old, obj)
         self._run(self.backend.apply(self.state.take_changes()))
 
+    def remove(self, endpoints: services_pb2.EndpointSlice) -> None:
+        """Delete a slice, with the next call of `set`."""
+        self.state.slice_changed(self._known.pop(endpoints.metadata.name), None)
+
     def restart(self) -> None:
         """As a new process would: nothing is known any more but what the API says."""
         self.stop()
         self.backend = self._make()
-        self.state = ProxyState(["n1"])
+        self.state = ProxyState(["n1"], SystemClock())
         self.state.node_changed(None, own_node())
         self.state.network_changed(None, network())
         objects, self._known = list(self._known.values()), {}
@@ -301,6 +307,72 @@ def test_a_new_connection_to_a_lost_machine_goes_on_with_another_endpoint(proxy,
         block_until(lambda: " 02 " in machine.pods[2].run("cat", "/proc/net/tcp"))
         proxy.set(endpoint_slice([1]))
         assert answer.result()[0] == 1
+
+
+def stack_service(**spec) -> services_pb2.Service:
+    made = service(selector={STACK_LABEL: "shop"}, **spec)
+    made.metadata.annotations[ALL_PORTS] = "true"
+    return made
+
+
+def repeated_first_packets(namespace) -> int:
+    """Return how many connections are not open yet although their first packet was sent again."""
+    rows = [line.split() for line in namespace.run("cat", "/proc/net/tcp").splitlines()[1:]]
+    return sum(row[3] == "02" and int(row[6], 16) > 0 for row in rows)
+
+
+@pytest.mark.parametrize("keeps_address", [False, True])
+def test_new_connections_wait_for_a_replacement_and_until_it_listens(proxy, machine, keeps_address):
+    web, new = stack_service(type="NodePort", external_traffic_policy="Cluster"), endpoint_slice([1])
+    if keeps_address:
+        web.metadata.annotations["h9s.io/client-address-optional"] = "true"
+    new.ports[0].port = 8081
+    proxy.set(web, endpoint_slice([]), notice())
+    unlisted = (WEB[0], 8081)
+    calls = [
+        (machine.pods[2], WEB),
+        (machine.pods[2], unlisted),
+        (machine.host, WEB),
+        (machine.host, unlisted),
+    ]
+    calls.append((machine.external, (NODE_ADDRESS, 30080)))
+    with ThreadPoolExecutor(len(calls)) as clients:
+        answers = [clients.submit(ask, namespace, *target) for namespace, target in calls]
+        namespaces = (machine.pods[2], machine.host, machine.external)
+        block_until(lambda: sum(map(repeated_first_packets, namespaces)) == len(calls))
+        proxy.remove(notice())
+        proxy.set(new)
+        block_until(lambda: sent_resets(machine.pods[1]) >= len(calls))
+        machine.serve(1, port=8081)
+        assert [each.result()[0] for each in answers] == [1] * len(calls)
+
+
+def sent_resets(namespace) -> int:
+    names, values = (line.split() for line in namespace.run("grep", "^Tcp:", "/proc/net/snmp").splitlines())
+    return int(values[names.index("OutRsts")])
+
+
+def test_a_connection_to_a_dead_pod_waits_for_its_replacement(proxy, machine):
+    proxy.set(stack_service(type="ClusterIP"), endpoint_slice([0]))
+    silent = "add chain ip lost input { type filter hook input priority 0; policy drop; }"
+    machine.pods[0].run("nft", f"add table ip lost; {silent}")
+    with ThreadPoolExecutor(2) as clients:
+        answers = [clients.submit(ask, machine.pods[2], WEB[0], port) for port in (80, 8080)]
+        block_until(lambda: repeated_first_packets(machine.pods[2]) == 2)
+        proxy.set(endpoint_slice([]), notice())
+        proxy.remove(notice())
+        proxy.set(endpoint_slice([1]))
+        assert [each.result()[0] for each in answers] == [1, 1]
+
+
+def test_waiting_connections_are_refused_once_no_replacement_is_expected(proxy, machine):
+    proxy.set(stack_service(type="ClusterIP"), endpoint_slice([]), notice())
+    with ThreadPoolExecutor(2) as clients:
+        answers = [clients.submit(ask, machine.pods[2], WEB[0], port) for port in (80, 8080)]
+        block_until(lambda: repeated_first_packets(machine.pods[2]) == 2)
+        proxy.remove(notice())
+        proxy.set()
+        assert [type(each.exception()) for each in answers] == [ConnectionRefusedError] * 2
 
 
 def test_a_connection_that_is_answered_at_the_last_moment_keeps_its_endpoint(proxy, machine):

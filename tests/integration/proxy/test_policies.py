@@ -20,6 +20,7 @@ from h9s._pb import core_pb2
 from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
 from h9s._pb.services_pb2 import Endpoints
 from h9s.backups.isolation import policy_of
+from h9s.clock import SystemClock
 from h9s.network.managed_table import ManagedTable
 from h9s.network.nftables import Nftables
 from h9s.network.nftables_batch import Batch
@@ -224,7 +225,7 @@ def test_several_policies_are_additive(policies, machine):
 
 def test_policies_apply_to_the_endpoints_of_a_service(policies, machine):
     async def lead() -> NftablesBackend:
-        state = ProxyState([NODE])
+        state = ProxyState([NODE], SystemClock())
         state.node_changed(None, own_node())
         state.network_changed(None, network())
         state.service_changed(None, service(type="ClusterIP"))

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 
 from h9s.api.ingress.routing.rules import Match, rules_of
 from h9s.client.events import EventRecorder
+from h9s.ingress.backends import WAITING
 from h9s.ingress.change_tracker import ChangeTracker
 from h9s.ingress.controller import COMPONENT, Controller
 from h9s.ingress.haproxy import HaproxyError
@@ -43,12 +44,14 @@ class FakeBalancer:
     async def save(self, files: Mapping[str, bytes]) -> None:
         self.on_disk = backends_in(files)
 
-    async def send_commands(self, commands: Sequence[str]) -> None:
+    async def send_commands(self, commands: Sequence[str], for_old_workers: Sequence[str] = ()) -> None:
         for _, _, server, what, *rest in map(str.split, commands):
             backend, _, place = server.partition("/")
             if what == "addr":
                 assert place not in self.backends[backend], "an address is changed while requests go there"
                 self.backends[backend][place] = f"{rest[0]}:{rest[2]}"
+            elif place == WAITING and rest == ["ready"]:
+                self.backends[backend][place] = "127.0.0.1:1"
             elif rest == ["maint"]:
                 del self.backends[backend][place]
 

@@ -7,6 +7,7 @@ import pytest
 from h9s.api.cluster.components import POLICIES_NOT_ENFORCED, SERVICE_PROXY_READY
 from h9s.api.network.client_addresses import OPTIONAL_FEATURE
 from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, CLIENT_ADDRESS_OPTIONAL, KEEP
+from h9s.clock import SystemClock
 from h9s.kubelet.network.nftables_rules import TUNNEL_MARK
 from h9s.proxy.client_paths import paths_of
 from h9s.proxy.nftables.client_chains import MARK_MASK, mark_of
@@ -26,7 +27,7 @@ def networked_node(number, *, address=""):
 
 
 def test_clients_get_only_endpoints_that_see_their_addresses():
-    state, web = ProxyState(["n1"]), service(type="NodePort")
+    state, web = ProxyState(["n1"], SystemClock()), service(type="NodePort")
     web.metadata.annotations[CLIENT_ADDRESS] = KEEP
     state.service_changed(None, web)
     places = {"192.0.2.1": "n1", "192.0.2.2": "n2", "10.244.2.5": "n2", "203.0.113.1": ""}
@@ -47,7 +48,7 @@ def test_clients_get_only_endpoints_that_see_their_addresses():
 
 
 def test_a_service_that_may_do_without_the_addresses_loses_no_endpoint():
-    state, web = ProxyState(["n1"]), service(type="NodePort")
+    state, web = ProxyState(["n1"], SystemClock()), service(type="NodePort")
     web.metadata.annotations[CLIENT_ADDRESS_OPTIONAL] = "true"
     state.service_changed(None, web)
     state.slice_changed(None, endpoint_slice(endpoint("10.244.2.5", "n2")))

@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from h9s._pb import core_pb2, meta_pb2, network_pb2, services_pb2
+from h9s.clock import SystemClock
 from h9s.proxy.service_rules import (
     NO_RULES,
     AddressKind,
@@ -28,7 +29,7 @@ DNS = "10.96.0.10"
 
 def rules(*objects: Any) -> ServiceRules:
     """What becomes of service `web`."""
-    state = ProxyState(OWN)
+    state = ProxyState(OWN, SystemClock())
     for obj in objects:
         tell(state, None, obj)
     return state.take_changes().services.get(("default", "web"), NO_RULES)
@@ -136,7 +137,7 @@ def test_source_ranges_are_merged_and_an_invalid_one_admits_no_client():
 
 
 def test_the_older_of_two_services_gets_an_external_address():
-    state = ProxyState(OWN)
+    state = ProxyState(OWN, SystemClock())
     younger = service("a", created=2, external_ips=["203.0.113.1"], cluster_ip="10.96.0.2")
     older = service("b", created=1, external_ips=["203.0.113.1"])
     tell(state, None, younger)
@@ -152,7 +153,7 @@ def test_the_older_of_two_services_gets_an_external_address():
 
 
 def test_nobody_takes_a_port_of_a_service_that_forwards_all():
-    state = ProxyState(OWN)
+    state = ProxyState(OWN, SystemClock())
     port = services_pb2.ServicePort(port=5432, protocol="TCP")
     tell(state, None, service("a", external_ips=["10.96.0.1"], cluster_ip="10.96.0.2", ports=[port]))
     state.take_changes()
@@ -167,7 +168,7 @@ def test_nobody_takes_a_port_of_a_service_that_forwards_all():
 
 
 def test_a_change_affects_only_its_service():
-    state = ProxyState(OWN)
+    state = ProxyState(OWN, SystemClock())
     for name in ("a", "b"):
         tell(state, None, service(name, cluster_ip=f"10.96.0.{ord(name)}"))
     state.take_changes()
@@ -184,7 +185,7 @@ def test_the_dns_address_is_not_forwarded_without_endpoints():
 
 
 def test_the_machines_addresses_come_from_its_nodes_and_the_cluster():
-    state = ProxyState(OWN)
+    state = ProxyState(OWN, SystemClock())
     for name, number in (("n1", 1), ("n2", 2), ("n3", 3)):
         node = core_pb2.Node(spec=core_pb2.NodeSpec(pod_cidr=f"10.244.{number}.0/24"))
         node.metadata.name = name
@@ -267,7 +268,7 @@ changes = st.one_of(
 
 @given(st.lists(st.tuples(changes, st.booleans()), max_size=25))
 def test_any_history_leads_to_the_rules_of_the_current_objects(history):
-    state = ProxyState(OWN)
+    state = ProxyState(OWN, SystemClock())
     tell(state, None, network_pb2.ClusterNetwork(spec=network_pb2.ClusterNetworkSpec(dns_address=DNS)))
     objects: dict[Any, Any] = {}
     known: dict[ServiceKey, ServiceRules] = {}

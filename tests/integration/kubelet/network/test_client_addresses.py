@@ -11,6 +11,7 @@ import pytest
 from h9s._pb import core_pb2, network_pb2
 from h9s.api.network.client_addresses import OPTIONAL_FEATURE
 from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, CLIENT_ADDRESS_OPTIONAL, KEEP
+from h9s.clock import SystemClock
 from h9s.network import wireguard
 from h9s.network.namespaces import run_inside
 from h9s.proxy.local_ports import LocalPortFilter
@@ -41,7 +42,7 @@ class Proxy:
     """A machine's proxy, with an event loop in its network namespace."""
 
     def __init__(self, node):
-        self.state, self.warnings = ProxyState([node.name]), []
+        self.state, self.warnings = ProxyState([node.name], SystemClock()), []
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever)
         run_inside(node.host.path, self._thread.start)
