@@ -106,6 +106,7 @@ nav:
       - storage/move-a-volume.md
       - storage/network-shares.md
       - storage/drbd.md
+      - storage/blackouts.md
       - storage/read-a-copy.md
   - Backups:
       - backups/create.md

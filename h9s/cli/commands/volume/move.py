@@ -41,7 +41,7 @@ def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool, yes: b
     request = ClaimRestore(metadata=ObjectMeta(generate_name="move-", namespace=session.namespace), spec=spec)
     trial = session.run(lambda client: client.commit([operations.create(request)], dry_run=True))
     for each in trial.warnings:
-        print_warning(printable(each.message))
+        print_warning(each.message)
     if dry_run:
         click.echo(f"persistentvolumeclaim/{spec.claim_name} was not moved (dry run)")
         return

@@ -165,7 +165,7 @@ def _losses(chosen: VolumeCopy, now: Timestamp, *, is_restored: bool) -> Iterato
 def _dangers(chosen: VolumeCopy, *, is_restored: bool) -> Iterator[str]:
     """Yield a sentence for each reason why this copy may be damaged."""
     advice = "Its file system may be damaged beyond repair: prefer a snapshot."
-    if why := chosen.failure or chosen.report.problem:
+    if why := records.failure_of(chosen) or chosen.report.problem:
         yield f"{_DANGER}: the copy on {chosen.node_name} has failed ({why}). {advice}"
     if chosen.report.disk == INCONSISTENT:
         yield f"{_DANGER}: a resync has left the copy on {chosen.node_name} half old and half new. {advice}"
