@@ -14,7 +14,7 @@ from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api.backups import backups, restore_steps
 from h9s.api.details import Details, Fault
-from h9s.api.nodes.heartbeats import GIVE_UP_SECONDS, give_up_time
+from h9s.api.nodes.heartbeats import GIVE_UP_SECONDS, is_machine_up, lost_for_good_time
 from h9s.api.objects import controller_of
 from h9s.api.volumes import blackouts, replication, replication_records, snapshot_groups, storage
 from h9s.api.volumes.last_copies import ready_names
@@ -152,7 +152,7 @@ def last_resort(pod: Pod, snapshot: Snapshot) -> str:
     node has had its time to return."""
     name, namespace = pod.spec.node_name, pod.metadata.namespace
     node = snapshot.get(Node, "", name)
-    if not (node and snapshot.is_down(name)) or snapshot.is_before(give_up_time(node)):
+    if not (node and snapshot.is_down(name)) or _may_return(node, snapshot):
         return ""
     held = volumes_on_its_node(pod, snapshot)
     deletion = f"`howbectl delete node {name}`, then `howbectl delete pvc -n {namespace} {' '.join(held)}`"
@@ -171,6 +171,11 @@ def last_resort(pod: Pod, snapshot: Snapshot) -> str:
             f"--node NODE`) or a backup (`howbectl backup ls`), or {step}"
         )
     return f"start {name} again; if it is permanently lost, {step}"
+
+
+def _may_return(node: Node, snapshot: Snapshot) -> bool:
+    """Return whether it is too early to advise giving up the data on a node that is not ready."""
+    return snapshot.is_before(lost_for_good_time(node, snapshot.find(Node)))
 
 
 def of_volume(volume: PersistentVolume, snapshot: Snapshot) -> Verdict:
@@ -214,7 +219,9 @@ def of_waiting_volumes(node: Node, snapshot: Snapshot) -> Verdict | None:
         if all(each.spec.promote_after_seconds for each in waiting):
             step = "the other copies are promoted automatically, after the delay of their class"
         step += f". {blackouts.RISK}"
-    elif snapshot.is_before(give_up_time(node)):
+    elif is_machine_up(node):
+        step = f"the machine of {name} is running, so run `h9s doctor` there"
+    elif _may_return(node, snapshot):
         minutes = GIVE_UP_SECONDS // 60
         step = f"if {name} stays down for {minutes} minutes, `howbectl why node/{name}` shows how to continue"
     return Verdict("error", "Volumes wait", cause, step)

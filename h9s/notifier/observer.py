@@ -15,7 +15,8 @@ from h9s._pb.core_pb2 import Node
 from h9s._pb.sync_pb2 import Sync
 from h9s.api.backups import backups
 from h9s.api.kinds import kind_of
-from h9s.api.nodes.heartbeats import give_up_time
+from h9s.api.nodes.heartbeats import lost_for_good_time
+from h9s.api.volumes.last_copies import ready_names
 from h9s.client.access.certificate_expiry import Certificates, read_certificates
 from h9s.client.client import Client
 from h9s.diagnosis.alerts import problem_of
@@ -153,7 +154,9 @@ async def _waiting_volumes(nodes: list[Node], reader: Reader, now: float) -> dic
     """Return the advice to give up the copies on nodes that have been away for long. Each subject is reported
     once, and the node's own alert is sent too early to advise giving up its copies. So that advice has the
     subject NODE/volumes, which is left out until the advice is due."""
-    due = [node for node in nodes if now >= give_up_time(node)]
+    ready = ready_names(nodes)
+    absent = [node for node in nodes if node.metadata.name not in ready]
+    due = [node for node in absent if now >= lost_for_good_time(node, nodes)]
     return {
         subject_of(node)._replace(name=f"{node.metadata.name}/volumes"): verdict
         for node, verdict in zip(due, await reader.ask_each(of_waiting_volumes, due), strict=True)

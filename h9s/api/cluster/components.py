@@ -51,8 +51,8 @@ LIVENESS = (READY, SERVICE_PROXY_READY, INGRESS_CONTROLLER_READY)
 #: component's name.
 COMPONENT_LABEL = "h9s.io/component"
 
-#: The annotation of the Lease of a scheduler or controller manager that names a former holder who may not
-#: know yet that it was replaced. The apiserver refuses its writes.
+#: On a Lease: a former holder whose node is lost, and who may not know yet that it was replaced. If that is a
+#: scheduler or controller manager, the apiserver refuses its writes.
 REPLACED_HOLDER = "h9s.io/replaced-holder"
 
 #: The label of the servers' Nodes. Its value is "true", as on k3s.

@@ -8,7 +8,7 @@ from shlex import quote
 from typing import NamedTuple
 
 from h9s._pb.replication_pb2 import VolumeCopy
-from h9s.api.nodes.heartbeats import GIVE_UP_SECONDS, give_up_time
+from h9s.api.nodes.heartbeats import GIVE_UP_SECONDS, give_up_time, is_machine_up
 from h9s.api.volumes import blackouts, replication
 from h9s.api.volumes import replication_records as records
 from h9s.api.volumes.replication import (
@@ -161,6 +161,10 @@ def _way_out(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | N
     if peer is not None and (survivor := observed.survivor) is not None:
         lost = primary if survivor.node_name == peer.node_name else peer
         return _way_out_of_blackout(observed, survivor.node_name, lost.node_name)
+    for each in observed.record.status.copies:
+        node = observed.nodes.get(each.node_name)
+        if node is not None and is_machine_up(node):
+            return f"run `h9s doctor` on {each.node_name}, whose machine is running"
     if seconds_until_advice(observed):
         return f"check again after {GIVE_UP_SECONDS // 60} minutes for a way to continue without it"
     advice = f"see {_command(observed, 'promote')}"

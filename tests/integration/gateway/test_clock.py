@@ -10,7 +10,7 @@ from h9s import pki
 from h9s.clock import SystemClock
 from h9s.machine.checks.wrong_clocks import read_clocks
 from h9s.machine.server_calls import ServerAnswer
-from tests.integration.gateway.serving import CA
+from tests.integration.apiserver.serving import CA
 from tests.waiting import TIMEOUT_SECONDS
 
 
@@ -19,7 +19,7 @@ async def clocks_seen(gateway, *, own_ahead, authority=CA):
         [ServerAnswer("127.0.0.1:7400", error="the handshake failed")],
         gateway_port=gateway.port,
         authorities=authority.certificate,
-        clock=SimpleNamespace(wall=lambda: SystemClock().wall() + own_ahead),  # type: ignore[arg-type]
+        clock=SimpleNamespace(wall=lambda: SystemClock().wall() + own_ahead),
         timeout=TIMEOUT_SECONDS,
     )
 
