@@ -53,6 +53,7 @@ def test_storage_shows_each_copy_and_snapshots(page, api, namespace):
         *volume(
             namespace, "db", "Degraded", "only the copy on n1 is up to date", {"nodeName": "n2", **stale}
         ),
+        *volume(namespace, "tied", "NoFailover", "n2 is cordoned", {"nodeName": "n2", "state": "Current"}),
         *volume(namespace, "lost", "Unavailable", "it is not mounted", {"nodeName": "gone", **stale}),
     ]
     add_to_past(page, items)
@@ -64,6 +65,7 @@ def test_storage_shows_each_copy_and_snapshots(page, api, namespace):
     page.goto(f"#/storage?{query}")
     expect(row(page, "well")).to_contain_text("n1: Current, primaryn2: Current")
     expect(row(page, "db")).to_contain_text("n2: StaleResync 40%, 2m left")
+    expect(row(page, "tied")).to_contain_text("NoFailover")
     expect(row(page, "lost")).to_contain_text("Its node is not ready")
     expect(row(page, "lost")).not_to_contain_text("40%")
     page.set_viewport_size(PHONE)
@@ -73,6 +75,7 @@ def test_storage_shows_each_copy_and_snapshots(page, api, namespace):
     page.goto(f"#/?{query}")
     problems = page.get_by_role("list", name="Problems").get_by_role("listitem")
     expect(problems).to_contain_text(["It is not mounted", "Only the copy on n1 is up to date"])
+    expect(problems.filter(has_text="is cordoned")).to_be_visible()
 
 
 def test_backups_show_their_age_and_the_overview_what_is_overdue(page, namespace):
