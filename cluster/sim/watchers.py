@@ -16,7 +16,7 @@ from h9s._pb import api_pb2
 from h9s.apiserver.reads.selection import Selection
 from h9s.apiserver.reads.watch_hub import WatchHub
 from h9s.concurrency.time_limit import time_limit
-from h9s.errors import CompactedError
+from h9s.errors import CompactedError, UnavailableError
 
 _BOOKMARK_SECONDS = 0.3
 _SHORTEST_WAIT = 0.001
@@ -100,6 +100,9 @@ class SimWatcher:
                         response = await watcher.next()
                 except TimeoutError:
                     continue
+                except UnavailableError:
+                    # The replica has no leader, and sends its watchers on.
+                    return
                 except CompactedError:
                     # The watcher lists again, and continues from there.
                     if hub is self._hubs.of(name):
