@@ -6,8 +6,10 @@ from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import Condition
 from h9s.api.cluster import components, releases
 from h9s.api.network.path_probe import POD_NETWORK_READY
+from h9s.api.network.paths import PATHS_IMPAIRED
 from h9s.diagnosis.hangs import of_hangs
 from h9s.diagnosis.maintenance import planned_absence
+from h9s.diagnosis.network_paths import of_impaired_paths, of_lost_paths
 from h9s.diagnosis.snapshot import Snapshot
 from h9s.diagnosis.verdict import Verdict, condition
 from h9s.diagnosis.volumes import of_waiting_volumes
@@ -39,6 +41,7 @@ FAULTS = {
         "it is running too many processes",
         "stop the program that creates them on {}",
     ),
+    (PATHS_IMPAIRED, "True"): ("Bad network", "", ""),
     (components.SERVICE_PROXY_READY, "False"): ("Proxy fails", "", ""),
     (components.INGRESS_CONTROLLER_READY, "False"): ("Ingress fails", "", ""),
 }
@@ -82,6 +85,8 @@ def _of_conditions(node: Node, snapshot: Snapshot) -> Verdict:
         return planned._replace(evidence=evidence)
     if ready.reason == components.NODE_SHUTDOWN:
         return Verdict("warning", "Shut down", "its machine is shut down", f"start {name} again", evidence)
+    if by_paths := of_lost_paths(node):
+        return by_paths._replace(evidence=evidence)
     hung = of_hung_processes(node)
     if hung is not None and ready.status == "Unknown":
         # `is_final` means that the hang is over, so its advice would not help with the node's silence.
@@ -169,6 +174,12 @@ def of_condition(node: str, found: Condition, *, otherwise: str = _DOCTOR) -> Ve
     the node's name."""
     if found.type == components.PROCESS_HUNG:
         return of_hangs(node, trouble=found.reason, description=found.message)
+    if found.type == PATHS_IMPAIRED:
+        return of_impaired_paths(node, found)
+    if found.type == components.MEMORY_PRESSURE and found.details.outside_pods:
+        cause = "it is low on memory, most of which is used outside pods"
+        step = f"{_DOCTOR.format(node)}, which names the largest processes, and stop or limit the culprit"
+        return Verdict("warning", "Low on memory", cause, step)
     label, cause, step = _PROBLEMS.get((found.type, found.status), ("Unhealthy", "", ""))
     if found.details.is_easing:
         cause, step = found.message, "wait until {} accepts new pods again"

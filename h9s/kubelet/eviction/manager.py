@@ -110,6 +110,8 @@ class EvictionManager:
         self._pressure: dict[str, tuple[str, float]] = {}
         #: The conditions that still hold although nothing is short any more.
         self._easing: set[str] = set()
+        #: Whether the present shortage of memory has been found to be caused outside pods.
+        self._is_outside_pods = False
         #: For each condition that holds: how many pods each owner has lost to it. The owner's next pods wait
         #: until the condition has ended.
         self._losses = {condition: Counter[str]() for condition in SIGNALS}
@@ -130,6 +132,9 @@ class EvictionManager:
             if condition in self._pressure:
                 state.status, state.reason = "True", f"KubeletHas{bad}"
                 state.message, _ = self._pressure[condition]
+            if condition == MEMORY_PRESSURE and self._is_outside_pods:
+                state.message += "; most of the memory is used outside pods"
+                state.details.outside_pods = True
             if condition in self._easing:
                 delay = human_duration(self._policy.transition_seconds)
                 state.message = f"enough is available again, and {condition} ends {delay} after the shortage"
@@ -200,6 +205,13 @@ class EvictionManager:
             if condition in self._easing:
                 self._easing.remove(condition)
                 self._on_change()
+            if (
+                condition == MEMORY_PRESSURE
+                and self.reading.is_memory_outside_pods
+                and not self._is_outside_pods
+            ):
+                self._is_outside_pods = True
+                self._on_change()
             if not pressure:
                 logger.warning("%s: %s", condition, message)
                 self._context.recorder.record(self._context.node, "Warning", f"NodeHas{bad}", message)
@@ -207,6 +219,8 @@ class EvictionManager:
         elif pressure and now - pressure[1] >= self._policy.transition_seconds:
             del self._pressure[condition]
             self._easing.discard(condition)
+            if condition == MEMORY_PRESSURE:
+                self._is_outside_pods = False
             self._losses[condition].clear()
             self._victims[condition].clear()
             logger.info("%s has ended", condition)

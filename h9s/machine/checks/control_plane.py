@@ -73,9 +73,8 @@ def server_findings(
             "with two servers, losing either one blocks all changes to the cluster",
             "add a third server: see `h9s join-command`",
         )
-    # A wrong clock or a bad path explains why a server does not answer.
+    # A wrong clock explains why a server does not answer.
     explained = {subject.name for subject, verdict in verdicts.items() if verdict.label == WRONG_CLOCK}
-    explained.update(behind_bad_paths)
     for address, found in connections.items():
         # The view omits the old address of a server that answers at a new one. Such an address is no problem.
         if address in view.answers and view.members.get(address) not in explained:

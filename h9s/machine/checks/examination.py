@@ -87,7 +87,6 @@ from h9s.programs.hangs.records import HangRecords
 
 #: The prefix of the names of the VXLAN devices that carry pod traffic between machines.
 _OVERLAY_PREFIX = "h9v-"
-_NEED_THE_NETWORK = ("ports", "replication", "gateways")
 
 
 @dataclass(frozen=True)
@@ -148,9 +147,6 @@ async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
         # This machine has lost its address. That alone makes these two checks fail, and their advice would
         # blame other machines.
         checks = [[each for each in found if each.name not in ("servers", "gateways")] for found in checks]
-    if reached.own_fault is not None:
-        # These checks need the other machines, and would blame them, their firewalls or the gateway.
-        checks = [[each for each in found if each.name not in _NEED_THE_NETWORK] for found in checks]
     errors = tuple(fault(error, "fix this file") for error in files.errors)
     return [Check("files", "all can be read", errors), *(check for found in checks for check in found)]
 
@@ -292,7 +288,7 @@ async def _cluster(files: MachineFiles, reached: Reached, clock: Clock, timeout:
         hosts = ", ".join(sorted({port.host for port in reached.ports}))
         findings = tuple(finding for port in reached.ports for finding in port_findings(port))
         checks.append(Check("ports", f"those of {hosts} can be reached", findings))
-    if files.apiserver is not None and view.leader is not None:
+    if files.apiserver is not None and view.leader is not None and reached.own_fault is None:
         replication = tuple(control_plane.replication_findings(view, files.apiserver.replica_id))
         # A replica that is down always lags, which needs no warning. But a fault is shown, because it says
         # that the replica was removed, which may be why it is down.
@@ -368,7 +364,8 @@ async def _node_findings(node: core_pb2.Node, *, has_ingress: bool) -> list[Verd
 
 
 async def _gateways(files: MachineFiles, reached: Reached, timeout: float) -> list[Check]:
-    if files.client is None or files.supervisor is None:
+    # A machine with a bad network cannot tell anything from the answers of gateways.
+    if files.client is None or files.supervisor is None or reached.own_fault is not None:
         return []
     ports = files.settings.ports
     wanted = {MACHINE_CONTROLLER: (LOCAL_API_HOST, ports.local_api)}
@@ -433,11 +430,14 @@ async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeou
         )
         connected = {answer.address for answer in answers if client.is_connected(answer.address)}
     # One missed answer proves nothing about a server or a firewall, so the paths are tried more closely.
-    live = {_host(answer.address) for answer in answers if answer.status is not None}
     trials: dict[str, PathTrial] = {}
     if any(answer.status is None for answer in answers) or any(map(_is_silent, ports)):
         trials = await _try_paths([one for one in config.servers if _host(one) in other_hosts], clock)
     bad_paths = {address: trial for address, trial in trials.items() if trial.is_bad}
+    if cause := await _own_fault(files, list(trials.values()), clock):
+        # All further tries would only wait for their timeouts.
+        return Reached(answers, {}, [], own_fault=cause)
+    live = {_host(answer.address) for answer in answers if answer.status is not None}
     live -= {trial.host for trial in bad_paths.values()}
     ports = await asyncio.gather(*(_try_again(port, clock) for port in ports if port.host in live))
     silent = {
@@ -447,6 +447,7 @@ async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeou
         for answer, api in zip(answers, apis, strict=True)
         # Leave out a server that is connected but hangs, because `server_findings` already reports it.
         if answer.status is None and not (answer.has_timed_out and answer.address in connected)
+        if answer.address not in bad_paths
     }
     hangs_here = any(
         answer.address == own and answer.has_timed_out and api.result == OPEN
@@ -455,16 +456,13 @@ async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeou
     # A server that rejects all certificates still accepts connections.
     listening = [answer for answer, api in zip(answers, apis, strict=True) if api.result == OPEN]
     clocks = await read_clocks(
-        listening,
+        [answer for answer in listening if answer.address not in bad_paths],
         gateway_port=files.settings.ports.gateway,
         authorities=config.ca,
         clock=clock,
         timeout=timeout,
     )
-    cause = await _own_fault(files, list(trials.values()), clock)
-    return Reached(
-        answers, silent, ports, hangs_here, connected, clocks=clocks, bad_paths=bad_paths, own_fault=cause
-    )
+    return Reached(answers, silent, ports, hangs_here, connected, clocks=clocks, bad_paths=bad_paths)
 
 
 def _is_silent(port: PortAnswer) -> bool:

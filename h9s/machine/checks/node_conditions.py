@@ -29,7 +29,7 @@ def node_findings(node: core_pb2.Node, *, has_ingress: bool, memory_users: str =
             finding = fault if each.type.endswith(("Ready", "Unavailable")) else warning
             cause = f"{each.type} is {each.status}: {each.message or each.reason}"
             if each.details.outside_pods and memory_users:
-                cause += f"; most memory is used outside pods, where the largest processes are {memory_users}"
+                cause += f"; the largest processes there are {memory_users}"
                 step = "stop or limit the program that holds the memory; if none does, see `df -t tmpfs`"
             yield finding(cause, step)
 

@@ -20,7 +20,7 @@ class Machine(Node):
 
     def __init__(self, tmp_path: Path) -> None:
         super().__init__(tmp_path)
-        self.foreign = 0
+        self.foreign = self.foreign_memory = 0
         self.read_gauges = self._read
 
     def _read(self) -> Reading:
@@ -30,9 +30,10 @@ class Machine(Node):
         disk = sum(use.bytes for run, use in self.runtime.disk.items() if self.has(run.split("-")[1]))
         return Reading(
             {
-                Signal.MEMORY: Level(GI, GI - memory, 100 * MI),
+                Signal.MEMORY: Level(GI, GI - memory - self.foreign_memory, 100 * MI),
                 Signal.NODE_BYTES: Level(20 * GI, 20 * GI - disk - self.foreign, 2 * GI),
-            }
+            },
+            pods_memory=memory,
         )
 
     def has(self, name: str) -> bool:

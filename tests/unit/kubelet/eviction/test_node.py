@@ -185,3 +185,17 @@ async def test_the_condition_says_when_it_will_end_once_space_is_free(tmp_path):
             )
             assert verdict().next_step == "wait until n1 accepts new pods again"
         await until(lambda: not node.pressure(), seconds=56)
+
+
+@virtual
+async def test_the_pods_are_not_blamed_for_memory_that_another_process_holds(tmp_path):
+    async with Machine(tmp_path) as node:
+        await node.run("small", memory=20 * MI)
+        node.foreign_memory = 930 * MI
+        await until(lambda: node.pressure() == ["MemoryPressure"], seconds=2)
+        pressure = conditions.get(node.node().status.conditions, "MemoryPressure")
+        assert pressure is not None
+        verdict = of_condition("n1", pressure)
+        assert "used outside pods" in verdict.cause
+        assert "`h9s doctor` on n1" in verdict.next_step
+        assert node.running() == {"main-small-0"}

@@ -34,5 +34,5 @@ def test_the_pods_are_blamed_only_if_they_use_the_memory():
     assert "limit or move the pods" in finding.next_step
     pressure.details.outside_pods = True
     (finding,) = node_findings(short, has_ingress=False, memory_users="hog")
-    assert finding.cause.endswith("the largest processes are hog")
+    assert finding.cause.endswith("the largest processes there are hog")
     assert "pods" not in finding.next_step
