@@ -64,6 +64,7 @@ from h9s.kubelet.pod_workers.workers import PodWorkers
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.replication.host import ReplicationHost
 from h9s.kubelet.replication.manager import ReplicationManager
+from h9s.kubelet.replication.path_watch import PathWatch
 from h9s.kubelet.replication.users import VolumeUsers
 from h9s.kubelet.runtime.foreign import ForeignObjects
 from h9s.kubelet.runtime.interface import ImagePullError, Runtime, RuntimeFailureError, RuntimeInfo
@@ -221,6 +222,9 @@ class Howbelet:
         self._volume_users = users = VolumeUsers(self.context, self._workers)
         host = ReplicationHost(self.context, kill=users.kill, on_offer=self._node.refresh)
         self._replication = ReplicationManager(self.context, host, users)
+        if self._pod_network is not None and self._meter is not None:
+            nodes, wake = self._pod_network.nodes, self._replication.wake
+            host.paths = PathWatch(nodes, self._meter, clock=self._clock, on_change=wake).paths
         self._node.annotations = lambda: {
             replication.NODE_OFFER: host.offer.annotation(),
             **(self._foreign.annotations if self._foreign is not None else {}),

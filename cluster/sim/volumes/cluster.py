@@ -5,12 +5,13 @@ from __future__ import annotations
 import functools
 from dataclasses import replace
 
-from cluster.sim.volumes.drbd import WAITING
+from cluster.sim.volumes import ports
+from cluster.sim.volumes.drbd import GREETING, WAITING
 from cluster.sim.volumes.node import Copy, Node
 from cluster.sim.volumes.world import TICKS_PER_SECOND, Activity, Data, World
 from h9s._pb import core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api.cluster.components import DISK_PRESSURE, NODE_SHUTDOWN, READY
+from h9s.api.cluster.components import BAD_NETWORK, DISK_PRESSURE, NODE_SHUTDOWN, READY
 from h9s.api.volumes import blackouts, replication
 from h9s.controllers.replication import copies, decide, failover
 from h9s.controllers.replication.controller import Stopwatches
@@ -63,16 +64,19 @@ class Cluster:
             yield
             if (device := own.device) is None:
                 continue
-            is_broken, is_deaf = device.is_abandoned, False
+            is_broken, is_deaf, has_timed_out = device.is_abandoned, False, False
             for other in others:
                 if other.device and (device.connection == WAITING or other.device is device.peer):
                     is_deaf = world.has("link", other.node.name, name)
                     is_cut = is_deaf or world.has("link", name, other.node.name)
                     if device.peer:
                         is_broken |= is_cut
+                        ends = (name, other.node.name)
+                        is_deaf |= device.connection != GREETING and ports.holds_data_up(world, ends)
+                        has_timed_out = ports.times_out(world, ends)
                     elif not is_cut:
                         device.meet(other.device)
-            if is_broken and world.rng.random() < 0.2:
+            if has_timed_out or (is_broken and world.rng.random() < 0.2):
                 device.disconnect(WAITING)
             while device.inbox and not is_deaf and world.rng.random() < 0.7:
                 device.inbox.popleft()(device)
@@ -99,6 +103,7 @@ class Cluster:
                     world.tick - max(each.heartbeat, outage) > _SILENT_TICKS,
                     each.is_leaving,
                     world.has("cordon", name),
+                    name in ports.given_up(world),
                     world.has("pressure", name),
                 )
                 for name, each in self.nodes.items()
@@ -159,7 +164,7 @@ class Cluster:
 
 @functools.cache
 def _node(
-    name: str, is_silent: bool, is_leaving: bool, is_cordoned: bool, is_low_on_disk: bool
+    name: str, is_silent: bool, is_leaving: bool, is_cordoned: bool, is_given_up: bool, is_low_on_disk: bool
 ) -> core_pb2.Node:
     node = core_pb2.Node()
     node.metadata.name, node.spec.unschedulable = name, is_cordoned
@@ -167,6 +172,8 @@ def _node(
     node.status.addresses.add(type="InternalIP", address=name)
     if is_low_on_disk:
         node.spec.taints.add(**PRESSURE_TAINTS[DISK_PRESSURE]._asdict())
-    status = "Unknown" if is_silent else str(not is_leaving)
-    node.status.conditions.add(type=READY, status=status, reason=NODE_SHUTDOWN * is_leaving)
+    status, reason = "Unknown" if is_silent else str(not is_leaving), NODE_SHUTDOWN * is_leaving
+    if is_given_up and status == "True":
+        status, reason = "False", BAD_NETWORK
+    node.status.conditions.add(type=READY, status=status, reason=reason)
     return node

@@ -7,6 +7,7 @@ import copy
 from collections.abc import Sequence
 from typing import Any, cast
 
+from cluster.sim.volumes import ports
 from cluster.sim.volumes.cluster import Cluster
 from cluster.sim.volumes.node import Node
 from cluster.sim.volumes.world import Activity, World
@@ -21,6 +22,7 @@ FAULTS = (
     *("power", "blackout", "lasting-blackout", "shutdown", "howbelet", "handlers", "disk", "files"),
     *("isolation", "link", "one-way", "store", "majority", "late", "answers", "watch"),
     *("cordon", "pressure", "move", "grow", "restore", "undo"),
+    *(ports.LARGE_FRAMES, ports.LOSS),
     # The node creates copies as an older howbelet does; or from zeros in any case; or its resyncs wait.
     *("old", "misled", "turn"),
 )
@@ -60,6 +62,8 @@ def inject(cluster: Cluster, fault: str, node: Node, ticks: int) -> None:
                     world.troubles["link", other, node.name] = end
             if fault == "isolation":
                 world.troubles["store", node.name] = end
+        case ports.LARGE_FRAMES | ports.LOSS:
+            ports.break_port(world, fault, node.name, end)
         case "majority":
             world.troubles[(fault,)] = end
         case "move" | "grow":

@@ -8,18 +8,21 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, cast
 
+from cluster.sim.volumes import ports
 from cluster.sim.volumes.drbd import ZEROS, Disk, Drbd
 from cluster.sim.volumes.world import Activity, Data, Records, ViolationError, World
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.volumes import replication_records
 from h9s.api.volumes.replication import INCONSISTENT, UP_TO_DATE, copy_on, current_nodes
 from h9s.kubelet.replication import decide, upkeep
+from h9s.kubelet.replication.bad_paths import Deference
 from h9s.kubelet.replication.observed import (
     MAY_HANG,
     Attachment,
     Device,
     Files,
     Observed,
+    Paths,
     Step,
     endpoints_of,
 )
@@ -40,6 +43,12 @@ class Node:
         self.kernel: list[Activity] = []
         #: The counter on its disk is below that of its Lease.
         self.is_rolled_back = False
+        self.deference = Deference(name)
+        self._given_up: frozenset[str] = frozenset()
+
+    def paths(self) -> Paths:
+        """What its howbelet knows about bad ports."""
+        return ports.paths_of(self.world, self.name, self._given_up)
 
     def live(self) -> Activity:
         """Start whatever no trouble keeps down, and let the pod write."""
@@ -111,6 +120,8 @@ class Node:
         while True:
             if world.reaches_store(self.name):
                 self.heartbeat, newest = world.tick, len(world.history) - 1
+                if not world.has("watch", self.name):
+                    self._given_up = ports.given_up(world)
                 if self.watched is None:
                     self.revision = newest
                 elif not world.has("watch", self.name):
@@ -214,7 +225,9 @@ class Copy:
                 )
                 if verdict is None or device.shown().is_connected:
                     break
-                if (yield from world.commit(node.name, verdict.records)):
+                record, now = stored[self.data.name], world.monotonic()
+                must_wait = node.howbelet and node.deference.must_wait(record, node.paths(), now=now)
+                if not must_wait and (yield from world.commit(node.name, verdict.records)):
                     return not world.has("handlers", node.name)
             if not device.is_frozen:
                 break
@@ -237,6 +250,7 @@ class Copy:
             is_leaving=node.is_leaving and not self.world.has("farewell", node.name),
             must_wait=self.world.has("turn", node.name),
             slowdown=0,
+            paths=node.paths(),
         )
         return self.worker.seen
 

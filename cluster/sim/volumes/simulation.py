@@ -14,7 +14,10 @@ from h9s.api.volumes.replication import INCONSISTENT, NEW, current_nodes, peer_o
 
 _PATIENCE_TICKS = 900
 #: The pod writes again while one of these lasts, if it is the only fault.
-_SURVIVED = ("power", "shutdown", "isolation", "link", "one-way", "store", "howbelet", "cordon", "pressure")
+_SURVIVED = (
+    *("power", "shutdown", "isolation", "link", "one-way", "store", "howbelet", "cordon", "pressure"),
+    *("large-frames", "loss"),
+)
 #: Coincidences that chance alone seldom finds: `fault:node:ticks`, or a pause of about so many ticks. The
 #: nodes are the primary, its peer and the third, as they were at the beginning.
 STORIES = {
@@ -37,6 +40,8 @@ STORIES = {
     "just-in-time": "lasting-blackout:0:40",
     "survivor-disk": "store:1:30 store:0:30 disk:1:0 20 lasting-blackout:0:150",
     "frozen-primary": "store:0:250 power:1:2 16 link:0:200",
+    "bad-primary": "large-frames:0:120 30 power:1:20",
+    "lossy-primary": "loss:0:120 watch:0:60 20 loss:1:30",
     "two-backups": "restore:0:0 60 isolation:0:80 60 restore:0:0 20 blackout:0:2",
 }
 

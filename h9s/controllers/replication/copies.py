@@ -18,6 +18,7 @@ import copy
 from dataclasses import replace
 
 from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
+from h9s.api.network.paths import has_bad_network
 from h9s.api.volumes import blackouts, replication
 from h9s.api.volumes import replication_records as records
 from h9s.api.volumes.replication import CLOSED, CLOSING, CURRENT, NEW, OPEN, copy_on, peer_of
@@ -74,7 +75,7 @@ def _next_with_primary(
         return records.recalled(record)
 
     # Close the link to a stale peer that is away, so that the primary starts by itself after a reboot.
-    is_peer_gone = peer is not None and peer.state != CURRENT and observed.is_silent(peer.node_name)
+    is_peer_gone = peer is not None and peer.state != CURRENT and _is_away(observed, peer.node_name)
     if is_peer_gone and status.link == OPEN:
         return records.with_link(record, CLOSING)
 
@@ -87,6 +88,10 @@ def _next_with_primary(
     return _with_peer(observed, primary, peer) if observed.can_serve(primary) else record
 
 
+def _is_away(observed: ObservedVolume, name: str) -> bool:
+    return observed.is_silent(name) or has_bad_network(observed.nodes.get(name))
+
+
 def _is_first_copy_lost(observed: ObservedVolume, primary: VolumeCopy) -> bool:
     """Return whether a new volume's primary has failed, or cannot go on and has no successor."""
     if primary.failure:
@@ -96,7 +101,7 @@ def _is_first_copy_lost(observed: ObservedVolume, primary: VolumeCopy) -> bool:
     # A copy gets its public key when its files exist.
     cannot_be_created = is_broken(primary) and not primary.public_key
     has_no_room = cannot_be_created and bool(placement.obstacle(observed, primary.node_name))
-    return has_no_room or observed.is_silent(primary.node_name)
+    return has_no_room or _is_away(observed, primary.node_name)
 
 
 def _is_in_proven_attachment(volume_copy: VolumeCopy) -> bool:
@@ -255,7 +260,10 @@ def _successor(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy |
 
 def _is_peer_better(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy) -> bool:
     """Return whether a peer that could serve is the better primary. The most urgent reason decides."""
-    # 1. The primary cannot serve.
+    # 1. The primary cannot serve. One with a bad network still serves better than a peer without pods.
+    if has_bad_network(observed.nodes.get(primary.node_name)) and not is_broken(primary):
+        is_cordoned = observed.nodes[peer.node_name].spec.unschedulable
+        return placement.suits_pods(observed, peer.node_name) and not is_cordoned
     if is_broken(primary) or not observed.is_ready(primary.node_name):
         return True
     # 2. The volume follows its pods, and never leaves one behind for a lesser reason.

@@ -8,6 +8,7 @@ from shlex import quote
 from typing import NamedTuple
 
 from h9s._pb.replication_pb2 import VolumeCopy
+from h9s.api.network.paths import has_bad_network
 from h9s.api.nodes.heartbeats import GIVE_UP_SECONDS, give_up_time, is_machine_up
 from h9s.api.volumes import blackouts, replication
 from h9s.api.volumes import replication_records as records
@@ -125,7 +126,10 @@ def _phase_in_use(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCop
     that it no longer reports. Its last report is then out of date, and must not be used.
     """
     status, name = observed.record.status, primary.node_name
-    if peer is not None and _is_replicating(observed, peer):
+    is_given_up = has_bad_network(observed.nodes.get(name))
+    if is_given_up and not status.successor and not is_broken(primary):
+        return DEGRADED, f"the network of {name} is bad, and no other node can take the volume over yet"
+    if peer is not None and _is_replicating(observed, peer) and not is_given_up:
         cannot_mount = primary.report.problem and not primary.report.mounted
         return (UNAVAILABLE if cannot_mount else REPLICATED), _hindrance_of_pods(observed)
     if peer is not None and status.successor and replication.is_proven(peer):

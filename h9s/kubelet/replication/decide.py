@@ -58,6 +58,7 @@ from h9s.api.volumes.replication import (
     peer_of,
 )
 from h9s.kubelet.replication import upkeep
+from h9s.kubelet.replication.bad_paths import shuns_peer
 from h9s.kubelet.replication.observed import (
     NO_DISK,
     STAND_ALONE,
@@ -456,6 +457,8 @@ def _tend_link(seen: Observed, record: ReplicatedVolume) -> Action:
     if device.is_frozen:
         # This makes DRBD call the handler again, in case it was killed.
         return Step.DISCONNECT if seen.waited > TIMEOUT_SECONDS else None
+    if shuns_peer(seen, record):
+        return Step.DISCONNECT
     # A peer that has come back meanwhile keeps its connection. It will open the link again.
     peer = peer_of(record, seen.node)
     is_useful = device.is_connected and peer is not None and not peer.failure
@@ -468,6 +471,10 @@ def _tend_broken_link(seen: Observed, record: ReplicatedVolume) -> Action:
         return _commit(records.with_link(record, CLOSED))
     if record.status.link == CLOSED and seen.device.is_frozen:
         return Step.THAW
+    # A frozen primary whose handler is gone connects all the same: only that leads to a new handler.
+    has_no_handler = seen.device.is_frozen and seen.waited > TIMEOUT_SECONDS
+    if shuns_peer(seen, record) and not has_no_handler:
+        return None
     # A connection would start a resync, during which a volume that fills up cannot grow.
     grows_first = upkeep.must_grow_soon(seen, record) and current_nodes(record) == [seen.node]
     if grows_first and seen.waited < TIMEOUT_SECONDS:
@@ -499,6 +506,9 @@ def _follow(seen: Observed, record: ReplicatedVolume, own: VolumeCopy, group: Se
         return _take_over(seen, record, group)
     # The file system has grown while the node was away. The copy's file has to grow before it can connect.
     if seen.files and seen.files.size_bytes < record.status.size_bytes:
+        return None
+    # The primary would not connect to a node that is given up, and is better off with a closed link.
+    if record.status.link != OPEN and seen.node in seen.paths.given_up:
         return None
     # The record must stop saying that the primary is alone before this copy can get any write.
     if record.status.link != OPEN and record.status.primary in current_nodes(record):
@@ -544,8 +554,9 @@ def _take_over(seen: Observed, record: ReplicatedVolume, group: Sequence[Observe
     if primary in current_nodes(record):
         # A pod needs all its volumes on one node, so a lost primary loses them together.
         members += _led_by(primary, seen.node, group)
-        if all(member.seen.device.is_connected for member in members):
-            # The primary is alive, and can hand the volumes over itself.
+        is_connected = all(member.seen.device.is_connected for member in members)
+        if is_connected and primary not in seen.paths.given_up:
+            # The primary is alive, and can hand the volumes over itself. Over bad paths that may never end.
             return None
     if not all(_can_lead(member.seen, member.record) for member in members):
         return None

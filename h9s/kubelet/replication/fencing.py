@@ -29,7 +29,8 @@ from h9s.config import ClientConfig
 from h9s.errors import ConflictError, H9sError
 from h9s.files.durable import replace_file
 from h9s.kubelet.replication import block_devices, decide, drbd, handler
-from h9s.kubelet.replication.observed import Device
+from h9s.kubelet.replication.bad_paths import Deference
+from h9s.kubelet.replication.observed import Device, Paths
 
 logger = logging.getLogger(__name__)
 
@@ -152,9 +153,13 @@ class Arbiter:
         read_devices: Callable[[], Mapping[str, tuple[int, Device]]] = attached_devices,
         *,
         check_disk: Callable[[], Awaitable[None]] | None = None,
+        paths: Callable[[], Paths] = Paths,
     ) -> None:
         """Create the arbiter. `check_disk` is called before the store is read. It gives up this node's copies
-        if the disk was rolled back (`RollbackCounter.check`)."""
+        if the disk was rolled back (`RollbackCounter.check`). `paths` says whether this node's own network
+        is bad, in which case its peers get the time to take over."""
+        self._paths = paths
+        self._deference = Deference(node)
         self._check_disk = check_disk
         self._client, self._node, self._read_devices = client, node, read_devices
 
@@ -196,6 +201,8 @@ class Arbiter:
             # A device that is detached or connected again need not go on alone, so its handler is denied.
             is_needed = name in attached and not attached[name][1].is_connected
             commit = decide.fence(name, self._node, led, devices, now) if is_needed else None
+            if commit is not None and self._must_defer(name, led):
+                continue
             verdicts[name] = handler.DENIED if commit is None else handler.GRANTED
             if commit is not None:
                 changes.update({each.metadata.name: each for each in commit.records})
@@ -203,6 +210,10 @@ class Arbiter:
             await self._client.commit([operations.update_status(each) for each in changes.values()])
             logger.info("continuing without the peer: %s", ", ".join(changes))
         return verdicts
+
+    def _must_defer(self, volume: str, led: Collection[ReplicatedVolume]) -> bool:
+        record = next(each for each in led if each.metadata.name == volume)
+        return self._deference.must_wait(record, self._paths(), now=self._client.clock.monotonic())
 
 
 class FenceServer:

@@ -27,7 +27,7 @@ from h9s.kubelet.context import NodeContext
 from h9s.kubelet.replication import block_devices, drbd, fence_trial, fencing, firewall, support
 from h9s.kubelet.replication.files import MIB, CopyFiles
 from h9s.kubelet.replication.initialization import Initializer
-from h9s.kubelet.replication.observed import Device, Step
+from h9s.kubelet.replication.observed import Device, Paths, Step
 from h9s.kubelet.replication.rollbacks import RollbackCounter
 from h9s.kubelet.replication.steps import JOB, LocalCopy
 from h9s.kubelet.settings.eviction import Signal
@@ -76,7 +76,14 @@ class ReplicationHost:
         self._firewall_changed = asyncio.Event()
         self._firewall_applied = asyncio.Event()
         self.rollbacks = RollbackCounter(context)
-        arbiter = fencing.Arbiter(context.client, context.settings.node_name, check_disk=self.rollbacks.check)
+        #: This returns what is known about bad paths. A howbelet that measures them replaces it.
+        self.paths: Callable[[], Paths] = Paths
+        arbiter = fencing.Arbiter(
+            context.client,
+            context.settings.node_name,
+            check_disk=self.rollbacks.check,
+            paths=lambda: self.paths(),
+        )
         self.fences = fencing.FenceServer(arbiter)
         self._installing = asyncio.Lock()
         #: Set to ask for a trial of the fence handler.

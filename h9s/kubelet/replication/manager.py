@@ -116,6 +116,10 @@ class ReplicationManager:
             finally:
                 await self._end_pauses()
 
+    def wake(self) -> None:
+        """Look at all volumes again soon."""
+        self._changed.set()
+
     async def _end_pauses(self) -> None:
         """Resume all paused resyncs when the howbelet stops, because the next howbelet may be an older
         version that never resumes them. They keep their lowest rate."""
@@ -299,6 +303,7 @@ class ReplicationManager:
         waiting = self._waiting_for_turn(devices)
         is_copying = any(each.connection in (*SETS_PACE, *FOLLOWS_PACE) for each in devices.values())
         slowdown = self._strain.slowdown() if is_copying else 0
+        paths = self._host.paths()
         for name in self._host.fences.waiting_volumes() & self._workers.keys():
             self._workers[name].keep_waiting()
         for name, worker in list(self._workers.items()):
@@ -310,6 +315,7 @@ class ReplicationManager:
                 is_leaving=self._is_leaving,
                 must_wait=name in waiting,
                 slowdown=slowdown,
+                paths=paths,
             )
             if not (worker.seen.copy_id or worker.running or worker.hanging or self._is_named(stored)):
                 del self._workers[name]

@@ -95,6 +95,17 @@ class Files(NamedTuple):
     size_bytes: int
 
 
+class Paths(NamedTuple):
+    """What a node knows about bad paths between the machines."""
+
+    #: The nodes that count as lost because of their paths. This node may be one of them.
+    given_up: frozenset[str] = frozenset()
+    #: The nodes that small packets from here reach, but full-size ones do not.
+    without_large_packets: frozenset[str] = frozenset()
+    #: For how long all paths of this node have been losing packets, or None if they are not.
+    losing_seconds: float | None = None
+
+
 @dataclass(frozen=True)
 class Observed:
     """What a node knows about one volume at one moment. `device` must have been read after `stored`."""
@@ -123,6 +134,7 @@ class Observed:
     slowdown: int = 0
     #: The machine shuts down, and waits for no successor any more.
     is_leaving: bool = False
+    paths: Paths = field(default_factory=Paths)
     now: Timestamp = field(default_factory=Timestamp)
 
     @property

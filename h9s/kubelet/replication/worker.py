@@ -18,6 +18,7 @@ from h9s.kubelet.replication.observed import (
     Commit,
     Device,
     Observed,
+    Paths,
     Step,
 )
 from h9s.kubelet.replication.steps import LocalCopy
@@ -116,6 +117,7 @@ class VolumeWorker:
         is_leaving: bool,
         must_wait: bool,
         slowdown: int,
+        paths: Paths,
     ) -> None:
         """Renew `seen`. `devices` has the node's DRBD devices by port. `Observed` explains the other
         arguments."""
@@ -151,6 +153,7 @@ class VolumeWorker:
             must_wait=must_wait,
             slowdown=slowdown,
             is_leaving=is_leaving,
+            paths=paths,
             now=now_timestamp(self._clock),
         )
 

@@ -17,7 +17,8 @@ from h9s.client import Client
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.kubelet.replication import fencing, handler
-from h9s.kubelet.replication.observed import Device
+from h9s.kubelet.replication.bad_paths import Deference
+from h9s.kubelet.replication.observed import Device, Paths
 from h9s.programs.runner import Finished, run_program
 from h9s.testing.fake_api import FakeApi
 from tests.waiting import TIMEOUT_SECONDS, until
@@ -134,3 +135,34 @@ async def test_the_trial_needs_no_record_and_ends_if_the_handler_cannot_start(no
     helper.write_text(helper.read_text().replace(handler.__file__, "/nowhere"))
     assert (await node.call("fence-peer", f"h9s-{fencing.TRIAL}")).code == handler.DENIED
     assert "/nowhere" in (node.folder / "handler.log").read_text()
+
+
+async def test_a_primary_with_a_bad_network_leaves_its_peer_the_time_to_take_over(node, monkeypatch):
+    monkeypatch.setattr(fencing, "_RETRY_SECONDS", 0)
+    await node.add("a")
+    paths = Paths(given_up=frozenset({"n1"}))
+    arbiter = fencing.Arbiter(node.client, "n1", lambda: node.devices, paths=lambda: paths)
+    assert await arbiter.attempt(["a"]) == {}
+    assert current_nodes(await node.client.get(ReplicatedVolume, "a")) == ["n1", "n2"]
+    paths = Paths(given_up=frozenset({"n2"}))
+    assert await arbiter.attempt(["a"]) == {"a": handler.GRANTED}
+
+
+@pytest.mark.parametrize(
+    ("paths", "successor", "waits"),
+    [
+        (Paths(), "n2", False),
+        (Paths(losing_seconds=2), "", True),
+        (Paths(losing_seconds=60), "", False),
+        (Paths(losing_seconds=60), "n2", True),
+        (Paths(given_up=frozenset({"n1"})), "", True),
+    ],
+)
+def test_it_waits_only_while_a_takeover_may_come_and_never_for_long(paths, successor, waits):
+    record = ReplicatedVolume()
+    record.status.primary, record.status.successor = "n1", successor
+    for each in ("n1", "n2"):
+        record.status.copies.add(node_name=each, state="Current")
+    deference = Deference("n1")
+    answers = [deference.must_wait(record, paths, now=second) for second in range(20)]
+    assert answers == [waits] * 15 + [False] * 5
