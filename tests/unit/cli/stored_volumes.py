@@ -28,16 +28,18 @@ def store(
     ready: str = "n1 n2",
     *,
     ago: int = 3600,
+    reason: str = "",
     offer: Offer = _ROOMY,
 ) -> None:
     """Store the record with the controller's phase, its claim `db`, and the local claim `notes` on n2.
 
-    The readiness of the nodes last changed `ago` seconds ago.
+    The readiness of the nodes last changed `ago` seconds ago. Those that are not ready have this `reason`.
     """
     now = Timestamp(seconds=int(FixedClock().wall()))
     nodes = {name: named(Node, name) for name in ("n1", "n2")}
     for name, node in nodes.items():
         node.status.conditions.add(type="Ready", status="True" if name in ready else "Unknown")
+        node.status.conditions[0].reason = "" if name in ready else reason
         node.metadata.annotations[replication.NODE_OFFER] = offer.annotation()
         node.metadata.labels["kubernetes.io/hostname"] = name
         node.status.conditions[0].last_transition_time.seconds = now.seconds - ago

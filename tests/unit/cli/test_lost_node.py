@@ -12,6 +12,7 @@ import pytest
 from h9s._pb.cluster_backups_pb2 import ClusterBackup
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
+from h9s.api.cluster.components import BAD_NETWORK
 from h9s.api.volumes import replication_records as records
 from h9s.backups import coordinator
 from h9s.clock import now_timestamp
@@ -164,6 +165,14 @@ def test_a_node_has_ten_minutes_before_anybody_advises_to_give_up_its_copy(
         assert ("volume promote" in howbectl(line).stdout) == is_advised
     # A subject is reported only once, so an earlier alert would keep the command from ever being sent.
     assert notified(cluster) == [("Node n1/volumes", True)] * is_advised
+
+
+def test_the_copy_on_a_machine_that_runs_is_never_given_up(cluster, howbectl):
+    store(cluster, stale_record(), ready="n2", ago=3600, reason=BAD_NETWORK)
+    for line in ("why node n1", "why pvc db", "why", "volume describe db"):
+        said = howbectl(line).stdout
+        assert ("volume promote" in said, "h9s doctor" in said) == (False, True)
+    assert not notified(cluster)
 
 
 @pytest.mark.parametrize(
