@@ -37,11 +37,13 @@ from h9s.ingress.controller import COMPONENT, Controller
 from h9s.ingress.haproxy import Haproxy, has_configuration
 from h9s.ingress.haproxy_config import ListenOptions
 from h9s.ingress.haproxy_watch import watch_haproxy
+from h9s.ingress.lost_nodes import LostNodes
 from h9s.ingress.password_server import DIRECTORY_VARIABLE, PasswordServer
 from h9s.ingress.ports import check_ports
 from h9s.ingress.settings import IngressSettings, request_options
 from h9s.ingress.status import StatusSyncer
 from h9s.monitoring.metrics import serve_metrics
+from h9s.network.open_connections import abort_connections
 from h9s.programs.daemon import Daemon, DaemonCommand
 from h9s.programs.hangs.pulse import SUPERVISION
 from h9s.programs.journal import with_priority
@@ -185,6 +187,8 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str, conne
             on_applied=reporter.applied,
             gets_certificates=connect is not None,
         )
+        lost_nodes = LostNodes(arguments.node_name, haproxy.describe_requests, abort_connections)
+        tracker.nodes.add_handler(lost_nodes.node_changed)
         haproxy.on_restart = controller.handle_restart
         haproxy.on_problem = reporter.set_problem
         node = core_pb2.Node(metadata=meta_pb2.ObjectMeta(name=arguments.node_name))
@@ -220,6 +224,7 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str, conne
             await haproxy.start_with_last()
             group.create_task(tracker.run(), name="informers")
             group.create_task(controller.run(), name="controller")
+            group.create_task(lost_nodes.run(), name="lost nodes")
             group.create_task(status.run(), name="status")
             group.create_task(recorder.run(), name="events")
             group.create_task(reporter.run(), name="reports")

@@ -237,6 +237,18 @@ class Haproxy:
             if any(failure in answer for failure in _FAILURES):
                 raise HaproxyError(f"HAProxy answers {answer.strip()!r}")
 
+    async def describe_requests(self) -> str:
+        """Return what all workers say of their requests in progress. Raises HaproxyError."""
+        workers = await self._workers()
+        try:
+            answers = [
+                await self._ask(_to_worker(each, ["show sess all"]))
+                for each in (workers.current, *workers.old)
+            ]
+        except OSError as error:
+            raise HaproxyError(f"HAProxy does not answer: {error}") from error
+        return "".join(answers)
+
     async def save(self, files: Mapping[str, bytes]) -> None:
         """Store the configuration for the next start, without changing the running process. It may differ
         from the last one only in endpoints, so it needs no check. Raises HaproxyError."""

@@ -164,6 +164,18 @@ def exchange(requests: Sequence[Request], *, protocol: int = _NETLINK_ROUTE) -> 
         return answers
 
 
+def dump(kind: int, body: bytes, *, protocol: int) -> list[Message]:
+    """Ask for a list in this thread's network namespace, and return its entries. Raises OSError."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol) as kernel:
+        kernel.send(_HEADER.pack(_HEADER.size + len(body), kind, REQUEST | DUMP, 0, 0) + body)
+        entries: list[Message] = []
+        while True:
+            for message in messages(kernel.recv(_RECEIVE_BYTES)):
+                if message.type == _DONE:
+                    return entries
+                entries.append(message)
+
+
 # The numbers for asking generic netlink's controller about a family.
 _NETLINK_GENERIC = 16
 _CONTROLLER = 0x10

@@ -37,7 +37,7 @@ from h9s.kubelet.kernel import oom_scores
 from h9s.kubelet.kernel.cgroups import PodsCgroup
 from h9s.kubelet.kernel.counters import Interface
 from h9s.kubelet.kernel.directories import DiskUse
-from h9s.kubelet.network import docker_resolver, pod_connections
+from h9s.kubelet.network import connect_retries, docker_resolver, pod_connections
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.runtime.configs import ContainerConfig, Login, SandboxConfig, Size
 from h9s.kubelet.runtime.interface import (
@@ -251,15 +251,16 @@ class DockerRuntime:
         try:
             await self._filler.fill(config)
             if config.resolver and self._network is not None:
-                await self._forward_queries(config.sandbox_id, config.resolver)
+                await self._prepare_network(config.sandbox_id, config.resolver)
             return await self._creator.create(name, body, config)
         except (RuntimeUnavailableError, GoneError):
             raise
         except RuntimeFailureError as error:
             raise CreateContainerError(error.message) from error
 
-    async def _forward_queries(self, sandbox_id: str, server: str) -> None:
-        """Make Docker's resolver answer in a sandbox. Raises GoneError and RuntimeFailureError."""
+    async def _prepare_network(self, sandbox_id: str, server: str) -> None:
+        """Make Docker's resolver answer in the sandbox of a stack's pod, and let its connections find a
+        replacement soon. Raises GoneError and RuntimeFailureError."""
         process_id = (await self._cache.get_or_inspect(sandbox_id)).process_id
         # The number of a process that has ended may belong to another one by now.
         if not await asyncio.to_thread(self._control_groups.is_of, sandbox_id, process_id):
@@ -270,6 +271,10 @@ class DockerRuntime:
             raise RuntimeFailureError(
                 f"cannot set up {docker_resolver.ADDRESS} in the pod: {error}"
             ) from error
+        try:
+            await asyncio.to_thread(connect_retries.retry_every_second, namespace_of(process_id))
+        except OSError as error:
+            logger.warning("connections of sandbox %s may find a replacement late: %s", sandbox_id, error)
 
     async def _limit_pod(self, uid: str, size: Size) -> str:
         """Give the pod its own cgroup, and return its name, or "" if the pod cannot have one."""

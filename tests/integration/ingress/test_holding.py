@@ -5,17 +5,21 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import csv
+import os
 import socket
+from ipaddress import IPv4Network
 
 import pytest
 
 from h9s.ingress import holding
 from h9s.ingress.backends import Address, Backend, old_worker_commands, slot_commands
+from h9s.ingress.lost_nodes import ports_without_effects
+from h9s.network.open_connections import abort_connections
 from h9s.programs.runner import run_program
 from tests.builders.ingress import path
 from tests.integration.ingress.annotated import annotated, site
 from tests.integration.ingress.upstreams import Connection, Upstream
-from tests.waiting import TIMEOUT_SECONDS
+from tests.waiting import TIMEOUT_SECONDS, until
 
 pytestmark = pytest.mark.haproxy
 
@@ -190,6 +194,27 @@ async def test_requests_for_a_dead_pod_reach_its_replacement(tmp_path):
             await solo.new.start()
             assert await answers == [(200, "new"), (200, "new"), 200]
         assert len(solo.new.requests) == 3
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="aborting connections needs root")
+async def test_of_the_requests_that_a_dead_pod_has_got_only_a_get_is_repeated(tmp_path):
+    async with serving(tmp_path) as solo:
+        kept = Connection(solo.sites.http)
+        assert await kept.get("solo.example") == (200, "old")
+        # The pod never answers again. The first of these requests takes the connection that is open.
+        solo.old.delay = TIMEOUT_SECONDS
+        reused = asyncio.create_task(kept.get("solo.example"))
+        await until(lambda: len(solo.old.requests) == 2)
+        get, post = (asyncio.create_task(solo.text(method=method)) for method in ("GET", "POST"))
+        await until(lambda: len(solo.old.requests) == 4)
+        await solo.replace()
+        ports = ports_without_effects(await solo.sites.haproxy.describe_requests())
+        assert abort_connections(ports, IPv4Network(solo.old.host)) == 2
+        assert await reused == await get == (200, "new")
+        await solo.old.stop()
+        assert (await post)[0] == 502
+        assert [request.split()[0] for request in solo.new.requests] == ["GET", "GET"]
+        kept.close()
 
 
 async def test_a_question_to_a_sign_in_service_waits_for_its_replacement(tmp_path):

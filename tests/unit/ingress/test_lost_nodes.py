@@ -1,0 +1,49 @@
+"""For which nodes howbe-ingress aborts its connections."""
+
+from __future__ import annotations
+
+import asyncio
+from ipaddress import IPv4Network
+
+from h9s._pb.core_pb2 import Node
+from h9s.api.cluster import components
+from h9s.concurrency.tasks import cancel_and_wait
+from h9s.ingress.lost_nodes import LostNodes
+from tests.waiting import until
+
+
+def node(number, reason):
+    made = Node()
+    made.metadata.name, made.spec.pod_cidr = f"n{number}", f"10.244.{number}.0/24"
+    made.status.conditions.add(type=components.READY, reason=reason)
+    return made
+
+
+async def test_connections_are_aborted_only_to_another_node_that_cannot_be_reached():
+    aborted: list[IPv4Network] = []
+
+    async def describe_requests():
+        return ""
+
+    def abort(_ports, peers):
+        aborted.append(peers)
+        return 1
+
+    ready, silent = components.HOWBELET_READY, components.NODE_SILENT
+    changes = [
+        (ready, silent),
+        (ready, components.NODE_SHUTDOWN),
+        (ready, components.HOWBELET_UNRESPONSIVE),
+        (silent, silent),
+        (ready, silent),
+        (components.NODE_SHUTDOWN, components.BAD_NETWORK),
+    ]
+    lost = LostNodes("n0", describe_requests, abort)
+    for number, (before, after) in enumerate(changes):
+        lost.node_changed(node(number, before), node(number, after))
+    # The first of the lost nodes is back.
+    lost.node_changed(node(4, silent), node(4, ready))
+    task = asyncio.create_task(lost.run())
+    await until(lambda: len(aborted) >= 2)
+    await cancel_and_wait(task)
+    assert aborted == [IPv4Network("10.244.5.0/24")] * 2
