@@ -216,7 +216,7 @@ def of_waiting_volumes(node: Node, snapshot: Snapshot) -> Verdict | None:
         f"if {name} is permanently lost, power it off and run {replication_records.promote_all_command(name)}"
     )
     if all(blackouts.survivor_of(each, name, ready) for each in waiting):
-        if all(each.spec.promote_after_seconds for each in waiting):
+        if all(map(blackouts.awaits_delay, waiting)):
             step = "the other copies are promoted automatically, after the delay of their class"
         step += f". {blackouts.RISK}"
     elif is_machine_up(node):

@@ -280,7 +280,11 @@ class Howbelet:
                 policy=self._settings.image_gc,
                 clock=self._clock,
                 pod_images=lambda: self._pod_images() | pulls.images_to_keep(),
-                kept_ids=lambda: {*self.loaded_images.engine_ids(), *pulls.ids_to_keep()},
+                kept_ids=lambda: {
+                    *self.loaded_images.engine_ids(),
+                    *pulls.ids_to_keep(),
+                    *self._standby_images.ids_to_keep(),
+                },
                 record=partial(self._recorder.record, context.node),
                 standby_ids=lambda: self._standby_images.ids(),
             )

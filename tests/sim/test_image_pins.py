@@ -15,6 +15,7 @@ from h9s._pb.image_pins_pb2 import ImagePin, StandbyImageSet
 from h9s.api.workloads.config_changes import CONFIG_CHANGE
 from h9s.apiserver.auth import authorizer
 from h9s.backups import objects as restored_objects
+from h9s.controllers.image_pins import ImagePinController
 from h9s.errors import ForbiddenError, RefusedError
 from tests.sim.engines import IMAGE, REPOSITORY
 from tests.sim.image_clusters import LOGIN, app
@@ -439,3 +440,18 @@ def test_a_first_pod_needs_no_controller_and_a_cluster_at_rest_writes_nothing(pl
         changed_at, asked = world.cluster.invariants.changed_at, len(world.registry.asked)
         await asyncio.sleep(650)
         assert (world.cluster.invariants.changed_at, len(world.registry.asked)) == (changed_at, asked)
+
+
+def test_the_node_of_a_second_copy_keeps_the_image_even_on_a_full_disk(play, monkeypatch):
+    def second_copies(_, own):
+        return [next(name for name in NAMES if all(pod.spec.node_name != name for pod in own))]
+
+    monkeypatch.setattr(ImagePinController, "_second_copies", second_copies)
+
+    @play
+    async def _(world):
+        await world.run(app())
+        engine = world.engines[world.standby()]
+        engine.others = 900
+        await asyncio.sleep(300)
+        assert engine.versions() == {1}

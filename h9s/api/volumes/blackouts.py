@@ -78,3 +78,9 @@ def gone_on_alone(record: ReplicatedVolume, node: str, now: Timestamp) -> Replic
     for each in changed.status.copies:
         each.outlived = each.node_name != node
     return changed
+
+
+def awaits_delay(record: ReplicatedVolume) -> bool:
+    """Return whether a survivor only has to wait. If it has its grant and is still not promoted, its howbelet
+    is too old, and a person is needed after all."""
+    return bool(record.spec.promote_after_seconds) and not grantee(record)

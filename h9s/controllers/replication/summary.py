@@ -183,8 +183,9 @@ def _way_out(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | N
 def _way_out_of_blackout(observed: ObservedVolume, survivor: str, lost: str) -> str:
     """Return how a current survivor goes on alone. The risk is small, so this is said at once."""
     step = f"make sure that {lost} is off, and run {records.promote_all_command(lost)}"
-    if seconds := observed.record.spec.promote_after_seconds:
-        step = f"for the automatic promotion of {survivor}, {human_duration(seconds)} after its return"
+    if blackouts.awaits_delay(observed.record):
+        delay = human_duration(observed.record.spec.promote_after_seconds)
+        step = f"for the automatic promotion of {survivor}, {delay} after its return"
     return f"{step}. {blackouts.RISK}"
 
 

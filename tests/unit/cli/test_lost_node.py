@@ -13,6 +13,7 @@ from h9s._pb.cluster_backups_pb2 import ClusterBackup
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
 from h9s.api.cluster.components import BAD_NETWORK
+from h9s.api.volumes import blackouts
 from h9s.api.volumes import replication_records as records
 from h9s.backups import coordinator
 from h9s.clock import now_timestamp
@@ -193,6 +194,10 @@ def test_nobody_is_asked_to_promote_what_its_class_promotes(cluster, howbectl):
     assert "the automatic promotion of n2, 30s after its return" in howbectl("why pvc db").stdout
     assert "promoted automatically" in howbectl("why node n1").stdout
     assert "volume promote" not in howbectl("why").stdout
+    # A howbelet of 0.4.0 ignores its grant.
+    store(cluster, blackouts.granted(record, "n2"), ready="n2", ago=40)
+    for line in ("why node n1", "why pvc db"):
+        assert COMMAND in howbectl(line).stdout
 
 
 def test_the_controller_looks_again_when_that_advice_is_due(cluster, clock):

@@ -11,7 +11,7 @@ from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
 from h9s.api.volumes import host_folders, snapshots
 from h9s.cli.commands.volume.snapshot_requests import carry_out
-from h9s.cli.errors import print_warning
+from h9s.cli.errors import confirm, print_warning
 from h9s.cli.session import Session
 from h9s.client import operations
 from h9s.client.cluster.releases import require_upgraded_servers
@@ -46,7 +46,7 @@ def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool, yes: b
         click.echo(f"persistentvolumeclaim/{spec.claim_name} was not moved (dry run)")
         return
     asks = bool(trial.warnings) and not yes and sys.stdin.isatty()
-    if asks and not click.confirm("Move it?", err=True):
+    if asks and not confirm("Move it?"):
         raise CommandError("nothing was moved")
 
     def show(now: ClaimRestore) -> None:
