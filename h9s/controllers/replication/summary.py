@@ -162,13 +162,19 @@ def _is_replicating(observed: ObservedVolume, peer: VolumeCopy) -> bool:
 
 def _way_out(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | None) -> str:
     """Return what a person can do instead of waiting for a copy."""
-    if peer is not None and (survivor := observed.survivor) is not None:
-        lost = primary if survivor.node_name == peer.node_name else peer
-        return _way_out_of_blackout(observed, survivor.node_name, lost.node_name)
+    survivor = observed.survivor
+    if survivor is not None and blackouts.awaits_delay(observed.record):
+        delay = human_duration(observed.record.spec.promote_after_seconds)
+        step = f"for the automatic promotion of {survivor.node_name}, {delay} after its return"
+        return f"{step}. {blackouts.RISK}"
     for each in observed.record.status.copies:
         node = observed.nodes.get(each.node_name)
         if node is not None and is_machine_up(node):
             return f"run `h9s doctor` on {each.node_name}, whose machine is running"
+    # The risk of promoting a current copy is small, so that is advised at once.
+    if survivor is not None and peer is not None:
+        away = primary.node_name if survivor.node_name == peer.node_name else peer.node_name
+        return f"make sure that {away} is off, and run {records.promote_all_command(away)}. {blackouts.RISK}"
     if seconds_until_advice(observed):
         return f"check again after {GIVE_UP_SECONDS // 60} minutes for a way to continue without it"
     advice = f"see {_command(observed, 'promote')}"
@@ -178,15 +184,6 @@ def _way_out(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | N
     if left.state == NEW:
         return advice
     return f"{advice}; for all volumes of {lost.node_name}, see {records.promote_all_command(lost.node_name)}"
-
-
-def _way_out_of_blackout(observed: ObservedVolume, survivor: str, lost: str) -> str:
-    """Return how a current survivor goes on alone. The risk is small, so this is said at once."""
-    step = f"make sure that {lost} is off, and run {records.promote_all_command(lost)}"
-    if blackouts.awaits_delay(observed.record):
-        delay = human_duration(observed.record.spec.promote_after_seconds)
-        step = f"for the automatic promotion of {survivor}, {delay} after its return"
-    return f"{step}. {blackouts.RISK}"
 
 
 def _hindrance_of_pods(observed: ObservedVolume) -> str:

@@ -168,8 +168,9 @@ def test_a_node_has_ten_minutes_before_anybody_advises_to_give_up_its_copy(
     assert notified(cluster) == [("Node n1/volumes", True)] * is_advised
 
 
-def test_the_copy_on_a_machine_that_runs_is_never_given_up(cluster, howbectl):
-    store(cluster, stale_record(), ready="n2", ago=3600, reason=BAD_NETWORK)
+@pytest.mark.parametrize("record", [stale_record(), former_primary()], ids=["stale", "current"])
+def test_the_copy_on_a_machine_that_runs_is_never_given_up(cluster, howbectl, record):
+    store(cluster, record, ready="n2", ago=3600, reason=BAD_NETWORK)
     for line in ("why node n1", "why pvc db", "why", "volume describe db"):
         said = howbectl(line).stdout
         assert ("volume promote" in said, "h9s doctor" in said) == (False, True)
