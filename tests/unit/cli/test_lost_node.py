@@ -12,7 +12,7 @@ import pytest
 from h9s._pb.cluster_backups_pb2 import ClusterBackup
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
-from h9s.api.cluster.components import BAD_NETWORK
+from h9s.api.cluster.components import BAD_NETWORK, HOWBELET_STOPPED
 from h9s.api.volumes import blackouts
 from h9s.api.volumes import replication_records as records
 from h9s.backups import coordinator
@@ -168,9 +168,17 @@ def test_a_node_has_ten_minutes_before_anybody_advises_to_give_up_its_copy(
     assert notified(cluster) == [("Node n1/volumes", True)] * is_advised
 
 
-@pytest.mark.parametrize("record", [stale_record(), former_primary()], ids=["stale", "current"])
-def test_the_copy_on_a_machine_that_runs_is_never_given_up(cluster, howbectl, record):
-    store(cluster, record, ready="n2", ago=3600, reason=BAD_NETWORK)
+@pytest.mark.parametrize(
+    ("record", "reason"),
+    [
+        (stale_record(), HOWBELET_STOPPED),
+        (former_primary(), HOWBELET_STOPPED),
+        (former_primary(), BAD_NETWORK),
+    ],
+    ids=["stale", "current", "bad network"],
+)
+def test_the_copy_on_a_machine_that_runs_is_never_given_up(cluster, howbectl, record, reason):
+    store(cluster, record, ready="n2", ago=3600, reason=reason)
     for line in ("why node n1", "why pvc db", "why", "volume describe db"):
         said = howbectl(line).stdout
         assert ("volume promote" in said, "h9s doctor" in said) == (False, True)
