@@ -94,6 +94,7 @@ nav:
       - networking/load-balancers.md
       - networking/ingress.md
       - networking/ingress-authentication.md
+      - networking/replacements.md
       - networking/certificates.md
       - networking/policies.md
       - networking/between-machines.md

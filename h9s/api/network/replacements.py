@@ -19,10 +19,11 @@ from h9s.api.stacks.stack_labels import STACK_LABEL
 
 #: The longest wait for a replacement.
 WAIT_SECONDS = 30
-#: The annotation that makes a slice a notice. Its value has the uids, separated by commas, of the pods that
-#: are being replaced although they are not deleted yet.
+#: On an EndpointSlice: its Service waits for a replacement. The value has the uids, separated by commas, of
+#: the pods that are being replaced although they are not deleted yet.
 NOTICE = "h9s.io/awaiting-replacement"
-#: On a Service: `true` lets new TCP connections wait for a replacement, and `false` has them refused.
+#: On a Service: `true` lets new TCP connections wait for a replacement, and `false` has them refused. The
+#: default is `true` for the Services of stacks.
 HOLD_CONNECTIONS = "h9s.io/hold-connections"
 
 

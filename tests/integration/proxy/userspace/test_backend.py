@@ -17,6 +17,7 @@ import pytest
 
 from cluster.slowness import scaled
 from h9s.clock import SystemClock
+from h9s.monitoring.metrics import REGISTRY
 from h9s.proxy.service_rules import (
     NO_RULES,
     AddressKind,
@@ -130,6 +131,33 @@ async def test_data_before_an_immediate_close_arrives(backend, pods):
 
     async with asyncio.timeout(TIMEOUT_SECONDS):
         await asyncio.gather(*(send() for _ in range(100)))
+
+
+def failed_connects() -> float:
+    return REGISTRY.get_sample_value("h9s_proxy_userspace_failed_connects_total") or 0
+
+
+async def test_a_held_connection_waits_until_the_replacement_listens(backend, pods):
+    await backend.apply(changed(rules(holds_connections=True)))
+    reader, writer = await asyncio.open_connection(ADDRESS, PORT)
+    writer.write(b"?")
+    failed_before = failed_connects()
+    await backend.apply(changed(rules(7, holds_connections=True)))
+    await until(lambda: failed_connects() > failed_before)
+    await pods.start(7)
+    async with asyncio.timeout(TIMEOUT_SECONDS):
+        assert await reader.read(1) == b"7"
+    writer.close()
+
+
+async def test_a_held_connection_is_closed_when_no_replacement_is_expected(backend):
+    await backend.apply(changed(rules(holds_connections=True)))
+    reader, writer = await asyncio.open_connection(ADDRESS, PORT)
+    await backend.apply(changed(rules()))
+    async with asyncio.timeout(TIMEOUT_SECONDS):
+        with suppress(ConnectionResetError):
+            assert await reader.read() == b""
+    writer.close()
 
 
 async def test_an_endpoint_may_send_first(backend):

@@ -7,14 +7,14 @@ from dataclasses import replace
 
 import pytest
 
-from h9s._pb import services_pb2
+from h9s._pb import core_pb2, meta_pb2, services_pb2
 from h9s.api.network.replacements import WAIT_SECONDS, is_notice, replaced_pods
 from h9s.controllers.endpoint_slice.controller import EndpointSliceController
 from h9s.controllers.endpoint_slice.replacements import wanted_labels
 from tests.builders.services import notice
 from tests.builders.workloads import daemon_set, deployment, replica_set, replica_set_of, stateful_set
 from tests.unit.controllers.endpoint_slice.endpoint_slice_world import SliceWorld, service, serving_pod
-from tests.unit.controllers.watches import seen_cluster, woken
+from tests.unit.controllers.watches import see, seen_cluster, woken
 
 
 class WantingWorld(SliceWorld):
@@ -174,6 +174,21 @@ def test_which_workloads_want_pods():
     others = [deployment(replicas=0), deleted, replica_set_of(deployment(), revision=1, replicas=1)]
     assert all(map(wanted_labels, wanting))
     assert not any(map(wanted_labels, others))
+
+
+async def test_the_controller_keeps_a_notice_while_a_selected_workload_wants_a_pod():
+    world = WantingWorld()
+    remove(world)
+    assert world.waits()
+    namespace = core_pb2.Namespace(metadata=meta_pb2.ObjectMeta(name="default"))
+    cluster = seen_cluster(namespace, world.service(), *world.slices(), deployment(), deployment("other"))
+    controller = EndpointSliceController(cluster)
+    kept = await controller.decide(("default", "web"))
+    assert not kept.operations
+    assert kept.requeue_after is not None
+    see(cluster, deployment(replicas=0))
+    world.commit((await controller.decide(("default", "web"))).operations)
+    assert not world.notices()
 
 
 def test_a_workload_wakes_its_service_only_when_it_stops_wanting_pods():
