@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Callable, Iterable
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -29,21 +27,13 @@ from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.waiting import waiting_for
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
+from h9s.client.nodes.drain_decision import DrainStep
 from h9s.client.nodes.drain_selection import DrainOptions, select_pods
-from h9s.client.nodes.drain_steps import (
-    check_copies,
-    choose_pods,
-    claims_switching_over,
-    cordon,
-    pods_on,
-    problems_when_off,
-    release_node,
-)
+from h9s.client.nodes.drain_steps import cordon, next_step, pods_on, problems_when_off, read_state
 from h9s.client.objects.commits import commit
 from h9s.client.objects.served_objects import get_object
 from h9s.client.objects.updates import write_operation
 from h9s.concurrency.bounded import gather_bounded
-from h9s.concurrency.waiting import wait_until
 from h9s.errors import (
     CommandError,
     ConflictError,
@@ -197,10 +187,10 @@ async def _drain(
         dry_run="client" if draining.dry_run else "none",
     )
     click.echo(f"node/{name} {done}{remark}")
-    members = [pod for pod in await pods_on(client, name) if wanted.matches(pod.metadata.labels)]
-    selection = choose_pods(name, members, draining)
-    copies = await check_copies(client, name, draining)
-    for warning in filter(None, (copies.warning, *selection.warnings)):
+    state = await read_state(client, name)
+    uids = {pod.metadata.uid for pod in state.pods if wanted.matches(pod.metadata.labels)}
+    first = await next_step(client, state, uids, draining)
+    for warning in first.warnings:
         print_warning(warning)
 
     def evicted(pod: core_pb2.Pod) -> None:
@@ -211,27 +201,30 @@ async def _drain(
         again = f"trying again in {draining.retry_seconds:.0f}s"
         click.echo(f"pod/{pod.metadata.name} stays for now: {message}; {again}", err=True)
 
-    await evict_pods(client, selection.pods_to_evict, draining, on_evicted=evicted, on_delayed=refused)
-    # The node has copies of replicated volumes: `spared` ones can do without it, and `last` ones cannot.
-    if copies.spared or copies.last:
-        await _switch_over(client, name, draining)
+    if not first.is_drained:
+        await evict_pods(client, first.leaving, draining, on_evicted=evicted, on_delayed=refused)
+        last = await _switch_over(client, name, draining)
+        for warning in last.warnings:
+            if warning not in first.warnings:
+                print_warning(warning)
     click.echo(f"node/{name} drained{remark}")
 
 
-async def _switch_over(client: Client, name: str, draining: DrainOptions) -> None:
-    """Wait until the replicated volumes that can do without the node are served by their other copy. Then
-    warn of the claims that have only one copy, or none, while the node is off."""
-
-    def tell(claims: str) -> None:
-        click.echo(f"waiting for the volumes of {claims} to switch over", err=True)
-
-    if not draining.dry_run:
-        what = f"replicated volumes to leave node {name}"
-        missing = partial(claims_switching_over, client, name, draining)
-        async with waiting_for(lambda: what, draining.timeout):
-            await wait_until(missing, what=what, timeout=math.inf, interval=_SWITCH_SECONDS, on_missing=tell)
-    for warning in await release_node(client, name, draining):
-        print_warning(warning)
+async def _switch_over(client: Client, name: str, draining: DrainOptions) -> DrainStep:
+    """Wait until the replicated volumes that can do without the node are served by their other copy, and
+    return the last step of the drain. Its pods have gone."""
+    what = f"replicated volumes to leave node {name}"
+    awaited = ""
+    async with waiting_for(lambda: what, draining.timeout):
+        while True:
+            step = await next_step(client, await read_state(client, name), (), draining)
+            # Nothing moves in a dry run.
+            if step.is_drained or draining.dry_run:
+                return step
+            if step.switching != awaited:
+                awaited = step.switching
+                click.echo(f"waiting for the volumes of {awaited} to switch over", err=True)
+            await asyncio.sleep(_SWITCH_SECONDS)
 
 
 async def evict_pods(

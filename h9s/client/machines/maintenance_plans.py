@@ -39,18 +39,24 @@ def restart_sequence(cluster: ClusterStatusResponse, nodes: Iterable[Node]) -> l
     return [*servers, *(name for _, name in workers)]
 
 
-def evictions_for(spec: MaintenanceSpec, node_pods: Iterable[Pod]) -> DrainSelection:
-    """Choose the pods that leave a node before its reboot. Those that have ended stay, with their logs."""
+def drain_options(spec: MaintenanceSpec) -> DrainOptions:
+    """Return the options of the drain before a reboot."""
     options = DrainOptions(
         ignore_daemon_sets=True,
         delete_empty_dir_data=spec.delete_empty_dir_data,
         force=spec.force,
         only_durable_data=True,
+        last_copy_option="",
     )
     if spec.HasField("not_after"):
         # The reboot window sets `not_after`, so messages must name its setting, and not a command's flag.
         options = replace(options, data_option="the setting rebootWindow.deleteEmptyDirData")
-    return select_pods(filterfalse(pods.is_terminal, node_pods), options)
+    return options
+
+
+def evictions_for(spec: MaintenanceSpec, node_pods: Iterable[Pod]) -> DrainSelection:
+    """Choose the pods that leave a node before its reboot. Those that have ended stay, with their logs."""
+    return select_pods(filterfalse(pods.is_terminal, node_pods), drain_options(spec))
 
 
 def eviction_refusal(spec: MaintenanceSpec, machine: str, node_pods: Iterable[Pod]) -> str:

@@ -40,6 +40,8 @@ class DrainOptions:
     retry_seconds: float = RETRY_SECONDS
     #: How a refusal names the user's way to set `delete_empty_dir_data`.
     data_option: str = "--delete-emptydir-data"
+    #: The same for `allow_last_copy`. It is "" if the user has no such way.
+    last_copy_option: str = "--allow-last-copy"
 
     def removal(self, pod: core_pb2.Pod) -> api_pb2.Operation:
         """Return the operation that takes the pod off its node."""

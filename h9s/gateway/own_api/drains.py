@@ -69,16 +69,15 @@ async def serve(request: ApiRequest, *, clock: Clock) -> web.StreamResponse:
     async def cordon(node: Node) -> None:
         if node.spec.unschedulable:
             return
-        # Only the later requests of a drain name pods, and the first one has cordoned the node.
-        if uids is not None:
-            raise RefusedError(f"somebody has uncordoned {name} during its drain")
         cordoned = copy.deepcopy(node)
         drain_steps.cordon(cordoned)
         record_update(cordoned, node, manager=writing.field_manager or "drain", now=clock.wall())
         await client.commit([write_operation(cordoned, patch=True)], dry_run=options.dry_run)
 
     try:
-        await read_merge_write(client, partial(client.get, Node, name), cordon)
+        # Only the later requests of a drain name pods, and the first one has cordoned the node.
+        if uids is None:
+            await read_merge_write(client, partial(client.get, Node, name), cordon)
         status = await _advance(client, name, uids, options)
     except H9sError as error:
         # The error's message names the object that it is about, which is not the Drain.
@@ -92,24 +91,17 @@ async def _advance(client: Client, name: str, uids: list[str] | None, options: D
 
     `uids` is None in the first request of a drain. Later requests name the pods that are still to evict.
     """
-    # Pods that came after the first request stay, since one that tolerates the cordon would return forever.
-    node_pods = await drain_steps.pods_on(client, name)
-    chosen = drain_steps.choose_pods(
-        name, [it for it in node_pods if uids is None or it.metadata.uid in uids], options
-    )
-    copies = await drain_steps.check_copies(client, name, options)
-    left = list(
-        filter(None, await gather_bounded(_evict(client, it, options) for it in chosen.pods_to_evict))
-    )
-    warnings = [*filter(None, [copies.warning]), *chosen.warnings]
-    # `copies.spared` and `copies.last` together are the replicated volumes with a copy on the node. Once the
-    # pods are gone, the drain waits for their switchovers. `switching` names the claims that it waits for.
-    switching = ""
-    if not left and (copies.spared or copies.last):
-        switching = await drain_steps.claims_switching_over(client, name, options)
-        if not switching:
-            warnings += await drain_steps.release_node(client, name, options)
-    return {"drained": not (left or switching), "pods": left, "switching": switching, "warnings": warnings}
+    state = await drain_steps.read_state(client, name)
+    if uids is None:
+        uids = [pod.metadata.uid for pod in state.pods]
+    step = await drain_steps.next_step(client, state, set(uids), options)
+    left = list(filter(None, await gather_bounded(_evict(client, pod, options) for pod in step.leaving)))
+    warnings = list(step.warnings)
+    if step.leaving and not left:
+        # The last pods have gone since the decision.
+        step = await drain_steps.next_step(client, await drain_steps.read_state(client, name), (), options)
+        warnings += [each for each in step.warnings if each not in warnings]
+    return {"drained": step.is_drained, "pods": left, "switching": step.switching, "warnings": warnings}
 
 
 async def _evict(client: Client, pod: Pod, options: DrainOptions) -> Document | None:

@@ -81,7 +81,7 @@ async def _plan_drain(client: Client, name: str, result: PlanResponse) -> Docume
     for each in off:
         each.message += f" (once {name} is turned off)"
     _add_loss(result, plan, [*plan.change.findings, *off])
-    copies = await drain_steps.check_copies(client, name, _DRAIN)
+    copies = await drain_steps.read_copies(client, name)
     result.notes.extend(filter(None, [copies.warning]))
     at_risk = _at_risk(chosen.pods_to_evict, _DRAIN)
     last = sorted(f"{each.spec.claim_namespace}/{each.spec.claim_name}" for each in copies.last)

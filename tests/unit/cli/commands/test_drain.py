@@ -122,6 +122,15 @@ def test_a_timeout_names_a_remaining_pod_whose_namesake_is_gone(cluster, howbect
     assert result.stderr.endswith("timed out waiting for the deletion of pods db-0\n")
 
 
+def test_a_node_that_was_uncordoned_meanwhile_is_not_reported_as_drained(cluster, howbectl):
+    cluster.put(reported_node("n1"))
+    cluster.put(owned("a"))
+    cluster.before_commit = [lambda: None, lambda: cluster.put(reported_node("n1"))]
+    result = howbectl("drain n1")
+    assert (result.exit_code, result.lines) == (1, ["node/n1 cordoned", "pod/a evicted"])
+    assert "somebody has uncordoned n1 during its drain" in result.stderr
+
+
 def test_a_dry_run_changes_nothing(cluster: FakeCluster, howbectl: Howbectl) -> None:
     cluster.put(reported_node("n1"))
     cluster.put(owned("a"))
