@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -17,9 +16,8 @@ from h9s.cli.printers.tables import align
 from h9s.cli.session import Session
 from h9s.client.machines.maintenance_checks import plan_turns
 from h9s.client.machines.maintenance_plans import predicted
-from h9s.client.objects.updates import read_merge_write
-from h9s.concurrency.time_limit import time_limit
-from h9s.errors import CommandError, TimeoutExpiredError, UnavailableError, UsageError
+from h9s.client.machines.maintenance_progress import cancel_maintenance, find_maintenance, follow_maintenance
+from h9s.errors import CommandError, UsageError
 from h9s.presentation import plans
 from h9s.programs.command_line import goes_on_despite
 from h9s.syntax.control_characters import printable
@@ -27,8 +25,6 @@ from h9s.syntax.control_characters import printable
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
-_POLL_SECONDS = 1.0
-_READ_SECONDS = 10.0
 #: The exit code if a result of a drill differs from its plan.
 _DIFFERS = 3
 
@@ -82,7 +78,7 @@ def carry_out(
     if not 30 <= timeout <= 86400:
         raise UsageError("--timeout must be from 30s to 24h")
     if status or cancel:
-        request = session.run(partial(_cancel if cancel else _find, action=spec.action))
+        request = session.run(partial(cancel_maintenance if cancel else find_maintenance, action=spec.action))
     else:
         new = Maintenance(spec=spec)
         new.metadata.generate_name = f"{spec.action.lower()}-"
@@ -125,62 +121,17 @@ async def _show_plan(client: Client, request: Maintenance) -> list[str]:
     return names
 
 
-async def _find(client: Client, action: str) -> Maintenance:
-    """Return the Maintenance of this action that is in progress, or else the last one. Raises CommandError if
-    there is none."""
-    requests = maintenance.by_age((await client.list(Maintenance)).items, action)
-    if not requests:
-        raise CommandError(f"the cluster has no record of a {action.lower()}")
-    # For drills, prefer the last one with an outcome to a later one that was refused or cancelled.
-    last = maintenance.latest(requests, action) if action == maintenance.DRILL else None
-    # Choose by the last write, not by age. A request that was refused during a round of reboots is newer than
-    # that round, but has ended before it.
-    last = last or max(requests, key=lambda each: int(each.metadata.resource_version))
-    return next(filter(maintenance.is_active, reversed(requests)), last)
-
-
-async def _cancel(client: Client, action: str) -> Maintenance:
-    async def write(request: Maintenance) -> Maintenance:
-        if not maintenance.is_active(request):
-            raise CommandError(f"no {action.lower()} is in progress")
-        request.spec.cancelled = True
-        return await client.update(request)
-
-    return await read_merge_write(client, partial(_find, client, action), write)
-
-
 async def _follow(client: Client, request: Maintenance) -> Maintenance:
-    """Print the progress until the Maintenance ends, also if this machine is cut off in between."""
-    name = request.metadata.name
-    last_printed = ""
+    """Print the progress until the Maintenance ends, and return it."""
     warned_count = 0
-    started_at = answered_at = client.clock.monotonic()
-    while maintenance.is_active(request):
-        await asyncio.sleep(_POLL_SECONDS)
-        try:
-            async with time_limit(_READ_SECONDS):
-                request = await client.get(Maintenance, name)
-            news, answered_at = request.status.message, client.clock.monotonic()
-        except (TimeoutError, TimeoutExpiredError, UnavailableError) as error:
-            news = "the cluster is unreachable from this machine; retrying"
-            if (
-                client.clock.monotonic() - answered_at
-                > request.spec.timeout_seconds + request.spec.cut_seconds
-            ):
-                raise CommandError(
-                    f"the cluster is still unreachable; the last status was: {request.status.message}"
-                ) from error
-        if not request.status.phase and answered_at - started_at > maintenance.ANSWER_SECONDS:
-            raise CommandError(
-                f"no server has accepted {name}, so it has expired. Run `h9s doctor` on the servers"
-            )
+    async for current, news in follow_maintenance(client, request):
+        request = current
         if request.spec.action == maintenance.REBOOT:
             for each in request.status.predictions[warned_count:]:
                 if each.severity != plans.NOTICE:
                     print_warning(f"while {each.machine} reboots, {each.message}")
         warned_count = len(request.status.predictions)
-        if news != last_printed and maintenance.is_active(request):
-            last_printed = news
+        if news:
             _say(news)
     return request
 

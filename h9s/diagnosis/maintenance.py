@@ -1,4 +1,4 @@
-"""Judges rounds of reboots and drills."""
+"""Judges rounds of reboots, drills and upgrades."""
 
 from __future__ import annotations
 
@@ -7,13 +7,15 @@ from h9s.api.machines import maintenance
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import Verdict
 
+#: A step of an upgrade usually takes seconds. One that takes this long needs a look.
+_SLOW_UPGRADE_SECONDS = 300
+
 
 def of_maintenance(request: Maintenance, snapshot: Snapshot) -> Verdict:
-    """Judge a round of reboots or a drill. A bad outcome is a warning until there is a later Maintenance with
-    the same action."""
+    """Judge a Maintenance. A bad outcome is a warning until there is a later one with the same action."""
     status, name = request.status, request.metadata.name
     if maintenance.is_active(request):
-        return Verdict("busy", status.step or "Pending", status.message)
+        return _of_active(request, snapshot)
     if status.phase == maintenance.SUCCEEDED and not any(each.difference for each in status.results):
         return Verdict("ok", status.phase, status.message)
     last = maintenance.latest(snapshot.find(Maintenance), request.spec.action)
@@ -21,11 +23,43 @@ def of_maintenance(request: Maintenance, snapshot: Snapshot) -> Verdict:
         return Verdict("idle", status.phase, status.message)
     if request.spec.action == maintenance.DRILL:
         step = "`howbectl drill --status` shows the results"
+    elif request.spec.action == maintenance.UPGRADE:
+        step = f"once that is fixed, {how_to_finish(request)}"
     else:
         rest = _rest_of(request)
         step = f"once that is fixed, continue with `{rest}`" if rest else "no other machine needs a reboot"
     step += f"; run `howbectl delete maintenance {name}` to dismiss this"
     return Verdict("warning", status.phase, status.message, step, is_final=True)
+
+
+def _of_active(request: Maintenance, snapshot: Snapshot) -> Verdict:
+    """Judge a Maintenance that has not ended. The leader ends a step that takes too long, so a step that
+    lasts even longer shows that nobody takes the decisions."""
+    status, spec = request.status, request.spec
+    if status.step:
+        deadline = status.since.seconds + spec.timeout_seconds + spec.cut_seconds
+    else:
+        deadline = request.metadata.creation_timestamp.seconds
+    if not snapshot.is_before(deadline + 2 * maintenance.ANSWER_SECONDS):
+        cause = f"no server continues this {spec.action.lower()}"
+        if status.message:
+            cause += f"; its last status was: {status.message}"
+        name = request.metadata.name
+        step = f"run `h9s doctor` on the leader, or end it with `howbectl delete maintenance {name}`"
+        return Verdict("warning", "Stuck", cause, step)
+    is_upgrading = spec.action == maintenance.UPGRADE and bool(status.step)
+    if is_upgrading and not snapshot.is_recent(status.since, _SLOW_UPGRADE_SECONDS):
+        cause = f"it has made no progress for over {_SLOW_UPGRADE_SECONDS // 60} minutes: {status.message}"
+        return Verdict("warning", status.step, cause, "wait, or run `h9s upgrade --cancel` on a server")
+    return Verdict("busy", status.step or "Pending", status.message)
+
+
+def how_to_finish(upgrade: Maintenance) -> str:
+    """Return the advice on how to upgrade the machines that this Maintenance has left out."""
+    wheel = upgrade.spec.wheel
+    if wheel.server and wheel.version:
+        return f"run `h9s upgrade --all {wheel.version}` on {wheel.server}"
+    return f"run `h9s upgrade --all {wheel.file}` on a server that has this file"
 
 
 def planned_absence(machine: str, snapshot: Snapshot) -> Verdict | None:

@@ -31,7 +31,14 @@ _COMMANDS: dict[str, str] = {
     "image": "Build a container image of the installed version.",
 }
 #: Only programs call these.
-_HIDDEN_COMMANDS = ("stop-pods", "check-files", "check-releases", "follow-upgrade-order", "restart-replica")
+_HIDDEN_COMMANDS = (
+    "stop-pods",
+    "check-files",
+    "check-releases",
+    "upgrade-step",
+    "follow-upgrade-order",
+    "restart-replica",
+)
 _FORMER_NAMES = {"backup": "state-snapshot"}
 _WITHOUT_LINUX = (
     "On macOS and Windows, run it in a virtual machine with Linux and its own Docker Engine; Docker Desktop"

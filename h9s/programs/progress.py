@@ -61,6 +61,12 @@ class Progress:
             self._out.write(line + "\n")
         self._out.flush()
 
+    def clear(self) -> None:
+        """Remove a line that still says what is awaited, if it is on a terminal."""
+        if self._rewrites:
+            self._out.write("\r\x1b[K")
+            self._out.flush()
+
 
 class NoProgress(Progress):
     """A Progress that prints nothing."""

@@ -8,154 +8,26 @@ from typing import Any
 
 import pytest
 
-from cluster.sim.whole.calls import Process
-from cluster.sim.whole.cluster import SimCluster, _credential, simulate
-from h9s import pki
 from h9s._pb.cluster_settings_pb2 import ClusterSettings, ClusterSettingsSpec
-from h9s._pb.core_pb2 import Node, Pod
-from h9s._pb.maintenance_pb2 import MachineAnswer, Maintenance, MaintenanceSpec
+from h9s._pb.core_pb2 import Pod
+from h9s._pb.maintenance_pb2 import Maintenance, MaintenanceSpec
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.kinds import kind_of
-from h9s.api.machines.maintenance import is_active
 from h9s.cli import maintenance as cli
 from h9s.client.client import Client
-from h9s.client.informer import Informer
+from h9s.client.machines.maintenance_progress import cancel_maintenance
 from h9s.client.objects.undo import ObjectToUndo, undo
-from h9s.errors import RefusedError, TimeoutExpiredError, UsageError
-from h9s.machine.maintenance.coordinator import Coordinator
-from h9s.machine.maintenance.measurement import Measurement
-from h9s.machine.maintenance.participant import Participant
-from h9s.machine.upgrade.lease import reserved_for_upgrades, upgrade_lease
-from h9s.notifier.observer import Observer
+from h9s.errors import RefusedError, TimeoutExpiredError
+from h9s.machine.upgrade.lease import upgrade_lease
+from h9s.machine.upgrade.previous_release import reserved_for_upgrades
+from tests.sim.machines import CONTROLLER, with_all_on_n1
 from tests.sim.planning import NAMES, THREE, budget, by_workload, make, serving, workload
 
-CONTROLLER = "machine-controller"
 ON_N1 = "nodeSelector: {kubernetes.io/hostname: n1}"
 
 
 def with_empty_dir(name, medium=""):
     return workload(name, pod=f"volumes: [{{name: v, emptyDir: {{medium: '{medium}'}}}}]")
-
-
-class FakeSystem:
-    def __init__(self, cluster, name):
-        self.cluster, self.name, self.boot_id = cluster, name, "boot"
-        self.answer, self.returns, self.inhibitor = MachineAnswer(), True, ""
-        self.has_rules = True
-
-    async def examine(self, action):
-        return MachineAnswer(refusal=self.answer.refusal, reboot_reason=self.answer.reboot_reason)
-
-    async def is_serving(self):
-        return True
-
-    async def reboot(self):
-        if self.inhibitor:
-            raise UsageError(self.inhibitor)
-        assert not self.cluster.network.unreachable
-        self.cluster.rebooted.append(self.name)
-        self.cluster.hardware.put_nowait(self._boot)
-
-    async def _boot(self):
-        await self.cluster.power_off(self.name)
-        self.boot_id += "+"
-        await self._return_after(15)
-
-    async def _return_after(self, seconds):
-        await asyncio.sleep(seconds)
-        if self.returns:
-            await self.cluster.power_on(self.name)
-
-    async def cut_off(self, seconds):
-        self.cluster.cut(self.name)
-        self.cluster.hardware.put_nowait(partial(self._return_after, seconds))
-
-    async def has_cut_rules(self):
-        return self.has_rules
-
-    async def remove_cut(self):
-        pass
-
-
-class Machines(SimCluster):
-    def __init__(self, *arguments, **options):
-        super().__init__(*arguments, **options)
-        self.systems: dict[str, Any] = {name: FakeSystem(self, name) for name in self.machines}
-        self.rebooted, self.hardware = [], asyncio.Queue[Any]()
-        self._hardware = asyncio.create_task(self._run_hardware())
-
-    async def _run_hardware(self):
-        while True:
-            await (await self.hardware.get())()
-
-    def _programs(self, machine):
-        return [*super()._programs(machine), CONTROLLER]
-
-    async def _start(self, machine, program):
-        if program != CONTROLLER:
-            await super()._start(machine, program)
-            return
-        credential = _credential(machine, pki.ROLE_ADMIN if machine in self.servers else pki.ROLE_NODE)
-        process = self._processes[machine, program] = Process(self.network, machine, credential.certificate)
-        process.run(self._control(process, machine), lambda error: self.fail(f"{machine}: {error!r}"))
-
-    async def _control(self, process, name):
-        async def send(_probe):
-            return not self.network.unreachable
-
-        async with self._client(process) as client, asyncio.TaskGroup() as group:
-            orders, measure = Informer(client, Maintenance), partial(Measurement, client, send=send)
-            group.create_task(orders.run())
-            if name in self.servers:
-                group.create_task(Coordinator(client, orders, api_server=name).run())
-            await Participant(client, orders, machine=name, system=self.systems[name], measure=measure).run()
-
-    async def order(self, *machines, action="Reboot", **spec):
-        spec |= {"action": action, "machines": machines}
-        return await self.admin.create(
-            Maintenance(metadata=ObjectMeta(generate_name="order-"), spec=MaintenanceSpec(**spec))
-        )
-
-    async def until(self, order, step=None):
-        """Return the status at this step, or at the end."""
-        while True:
-            await asyncio.sleep(0.2)
-            assert not self.replicas.failures, self.replicas.failures[0]
-            (order,) = (each for each in self.objects(Maintenance) if each.metadata.uid == order.metadata.uid)
-            if order.status.step == step or not is_active(order):
-                return order.status
-
-    async def outcome(self, *machines, **spec):
-        status = await self.until(await self.order(*machines, **spec))
-        return f"{status.phase}: {status.message}"
-
-    async def cordon(self, *names, on=True):
-        for name in names:
-            await self.edit(
-                Node(metadata=ObjectMeta(name=name)), lambda it: setattr(it.spec, "unschedulable", on)
-            )
-
-    def cordoned(self):
-        return [each.metadata.name for each in self.objects(Node) if each.spec.unschedulable]
-
-    async def alerts(self):
-        seen = await Observer(self.admin, namespace="", warn=pytest.fail).observe()
-        return [str(verdict) for subject, verdict in seen.problems.items() if subject.kind == "Maintenance"]
-
-
-def with_all_on_n1(*objects, servers=("server",), nodes=THREE):
-    def run(story):
-        async def whole(cluster):
-            others = [each.name for each in nodes[1:]]
-            await cluster.cordon(*others)
-            await cluster.create(objects)
-            await cluster.rest(4)
-            await cluster.cordon(*others, on=False)
-            await story(cluster)
-
-        simulate(whole, nodes, servers=servers, new_cluster=Machines)
-
-    return run
 
 
 def test_a_round_keeps_one_of_two_pods_ready_and_an_earlier_cordon():
@@ -277,7 +149,7 @@ def test_reboots_drills_and_upgrades_exclude_each_other_until_an_order_is_cancel
         for upgrade in upgrades:
             with pytest.raises(RefusedError, match="is in progress"):
                 await upgrade().__aenter__()
-        ended = await cli._follow(cluster.admin, await cli._cancel(cluster.admin, "Reboot"))
+        ended = await cli._follow(cluster.admin, await cancel_maintenance(cluster.admin, "Reboot"))
         assert (ended.status.phase, cluster.network.unreachable) == ("Cancelled", set())
         await cluster.until(order := await cluster.order("n2"), "Draining")
         assert cluster.cordoned() == ["n2"]

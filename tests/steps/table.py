@@ -79,7 +79,7 @@ BASIC = (
             _spread(
                 "sim",
                 without="sim/test_plans_come_true.py sim/test_image_pins.py sim/test_maintenance.py"
-                " sim/restores/test_interruptions.py sim/restores/test_upgrades.py",
+                " sim/restores/test_interruptions.py sim/restores/test_upgrades.py sim/test_upgrades.py",
                 H9S_SIM_SEEDS="30",
             ),
         ),
@@ -373,7 +373,10 @@ AREAS = (
     ),
     Step("clones", "machines that are cloned or rolled back", (_machines("clones"),), _HOSTS),
     Step(
-        "upgrade", "upgrades from released versions", (_machines("upgrade takeover ingress_changes"),), _HOSTS
+        "upgrade",
+        "upgrades from released versions",
+        (_machines("upgrade upgrade_hangup takeover ingress_changes"),),
+        _HOSTS,
     ),
     _POWER_CUT,
     Step(

@@ -184,7 +184,7 @@ def test_the_rule_for_files_finds_what_it_forbids():
 OWN_PROGRAM_STARTS = {
     "programs/runner.py": "does it for all others",
     "programs/processes.py": "its processes outlive their parent",
-    "machine/upgrade/request_watch.py": "the upgrade outlives its parent",
+    "machine/upgrade/process.py": "the upgrade outlives its parent",
     "kubelet/volume_snapshots/claim_users.py": "the guard outlives its parent",
     "kubelet/volume_snapshots/thaw_timer.py": "runs alone in a bare interpreter",
     "restic/dead_mans_switch.py": "runs alone in a bare interpreter",

@@ -292,6 +292,23 @@ def test_a_round_of_reboots_is_ordered_followed_and_stopped(page, api):
     expect(progress.get_by_role("button")).to_have_count(0)
 
 
+@pytest.mark.usefixtures("_installed")
+def test_an_upgrade_is_shown_and_stopped(page, api):
+    wheel = {"file": "h9s-2.0-py3-none-any.whl", "sha256": "0" * 64, "parts": 1}
+    order = {"apiVersion": "h9s.io/v1", "kind": "Maintenance", "metadata": {"name": "upgrade-1"}}
+    api.request("POST", ORDERS, order | {"spec": {"action": "Upgrade", "wheel": wheel}})
+    report(api, phase="Running", step="Installing", message="n2 is busy", done=["n1"], remaining=["n2"])
+    page.goto("#/nodes")
+    progress = section(page, "Upgrade of all machines")
+    expect(progress).to_contain_text(f"Installingn2 is busyWheel{wheel['file']}Upgradedn1Remainingn2")
+    check_accessibility(page)
+    progress.get_by_role("button", name="Stop").click()
+    dialog = page.get_by_role("dialog")
+    expect(dialog).to_contain_text("restarting with the new version")
+    confirm(dialog)
+    assert the_order(api)["spec"]["cancelled"]
+
+
 @pytest.mark.usefixtures("_installed", "scratch_pod")
 def test_a_drill_needs_the_name_of_the_machine_and_shows_its_results(open_page, token, api, namespace):
     page = open_page(token, viewport=PHONE)

@@ -462,7 +462,7 @@ BUILT_IN = (
     _kind(maintenance_pb2.Maintenance, "h9s.io/v1", "maintenances", namespaced=False, rules="maintenance",
           feature_level=MAINTENANCE_LEVEL, is_owner=False,
           columns={"Action": "spec.action", "Status": "status.phase", "Message": "status.message"},
-          description="A request to reboot machines one at a time, or to disconnect one in a drill."),
+          description="A request to reboot or upgrade machines in turn, or to disconnect one in a drill."),
     _kind(sync_pb2.Sync, "h9s.io/v1", "syncs", namespaced=False, rules="syncs", name_format="label",
           feature_level=_SYNC_LEVEL, is_owner=False,
           description="A Git repository whose Compose files and manifests the cluster deploys."),

@@ -7,11 +7,11 @@ from h9s._pb.coordination_pb2 import Lease
 from h9s.api.kinds import Kind, kind_of
 
 NAMESPACE = "h9s-system"
-#: The Lease of the machine that is being upgraded, and the ConfigMap that tells a machine to upgrade. The
-#: ConfigMaps with the parts of the wheel have names that begin with this text.
+#: The name of the maintenance lock, which is a Lease. The ConfigMaps with the parts of a wheel have names
+#: that begin with this text. 0.4.0 also gives its orders to upgrade in the ConfigMap of this name.
 UPGRADE = "h9s-upgrade"
-#: Each machine takes the Lease for its own upgrade, and released versions give up if anybody else writes it
-#: just then. So `h9s upgrade --all` reserves it with this second Lease for the time between the machines.
+#: While a machine runs 0.4.0, each machine takes the lock for its own upgrade, and `h9s upgrade --all` holds
+#: this second Lease for the time between the machines.
 RESERVATION = f"{UPGRADE}-all"
 #: A Lease that ends further in the future than this is ignored. Holders take these Leases for only a minute,
 #: and the rest of the time allows for a clock that is ahead.

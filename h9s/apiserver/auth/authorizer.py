@@ -312,7 +312,7 @@ class Authorizer:
         if (kind.group, kind.kind, namespace, name) == ("", "Secret", oidc.NAMESPACE, oidc.SECRET_NAME):
             self._require(user, SET_PROVIDER)
         if kind.message is Maintenance:
-            self._require_administrator(user, wanted, "order, change or delete reboots and drills")
+            self._require_administrator(user, wanted, "order, change or delete reboots, drills and upgrades")
 
     def _require_administrator(self, user: Identity, wanted: Attributes, action: str) -> None:
         """Raise ForbiddenError unless the user has all permissions. A role that merely matches the kind by a

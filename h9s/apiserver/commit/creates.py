@@ -17,7 +17,7 @@ from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind
 from h9s.api.nodes import control_plane
 from h9s.api.objects import from_any
 from h9s.apiserver import errors
-from h9s.apiserver.admission import certificate_requests, rehearsals
+from h9s.apiserver.admission import certificate_requests, previous_release, rehearsals
 from h9s.apiserver.admission.proxy_records import note_trusted_protections
 from h9s.apiserver.admission.security.admission import Security
 from h9s.apiserver.commit import object_metadata
@@ -68,6 +68,7 @@ class Creates:
         kind, new, generated = self._copy_replica(index, operation) or self._new_object(index, operation)
         key = self._free_key(kind, new, index, generated=generated)
         rehearsals.require_free_name(new, draft.context.caller)
+        previous_release.require_understood(new, draft.context.status)
         draft.admission.addresses.allocate(new, None, index)
         note_trusted_protections(new, None, draft.context)
         draft.admission.validate(new, None, index)

@@ -34,7 +34,7 @@ _NOT_CREATED_AGAIN: dict[type[ApiObject], str] = {
     GroupRestore: "it would replace the content of its claims once more",
     ClusterBackup: "a new one would have today's content; one that is still on its target comes back anyway",
     BackupRestore: "it would replace data once more",
-    Maintenance: "it would reboot or cut off machines once more",
+    Maintenance: "it would reboot, upgrade or cut off machines once more",
 }
 
 

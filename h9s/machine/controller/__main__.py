@@ -2,7 +2,7 @@
 
 It is a set of independent tasks. On every machine, they watch the supervisor, forward the local API port,
 hold virtual addresses, keep the firewall current, and take part in upgrades, reboots and shutdowns. A server
-also keeps its client files current, coordinates reboots, and saves state snapshots.
+also keeps its client files current, coordinates Maintenances, and saves state snapshots.
 """
 
 from __future__ import annotations
@@ -51,7 +51,8 @@ from h9s.machine.maintenance.system import System
 from h9s.machine.repair import repair_when_needed
 from h9s.machine.state_snapshots.schedule import ScheduledStateSnapshots
 from h9s.machine.supervisor.watchdog import WATCHDOG
-from h9s.machine.upgrade.request_watch import RequestWatch
+from h9s.machine.upgrade.previous_release import OrderWatch
+from h9s.machine.upgrade.process import UpgradeProcess
 from h9s.machine_parts.layout import HOWBELET, INGRESS, MACHINE_CONTROLLER, Layout
 from h9s.machine_parts.settings import MachineSettings, load_settings
 from h9s.monitoring.metrics import serve_metrics
@@ -144,18 +145,20 @@ async def _serve(
             on_done=partial(os.kill, os.getppid(), signal.SIGUSR1),
         )
         group.create_task(handover, name="shutdown")
-        upgrades = RequestWatch(client, machine=identity.node_name, layout=layout, rng=rng)
-        group.create_task(upgrades.run(), name="requests to upgrade")
+        upgrade = UpgradeProcess(layout)
+        orders = OrderWatch(client, machine=identity.node_name, is_server=is_server, process=upgrade)
+        group.create_task(orders.run(), name="orders of 0.4.0")
         maintenances = Informer(client, Maintenance)
         participant = Participant(
             client,
             maintenances,
             machine=identity.node_name,
             system=System(settings, layout, virtual_addresses, interface=interface, is_server=is_server),
+            upgrade=upgrade,
             measure=partial(Measurement, client, send=partial(send_probe, node_port=settings.ports.howbelet)),
         )
         group.create_task(maintenances.run(), name="maintenances")
-        group.create_task(participant.run(), name="reboots and drills")
+        group.create_task(participant.run(), name="reboots, drills and upgrades")
         group.create_task(report_settings(client, identity, settings, layout), name="settings")
         if not settings.ingress or (is_server and not settings.worker):
             group.create_task(give_up_ports(client, identity.node_name, layout), name="ingress ports")

@@ -28,6 +28,7 @@ from h9s.machine.maintenance.decide import Decision, decide, uncordons
 from h9s.machine.maintenance.observed import Observed, observe
 from h9s.machine.maintenance.window import due_reboot
 from h9s.machine.upgrade.lease import MaintenanceLock
+from h9s.machine.upgrade.wheels import unused_parts
 
 logger = logging.getLogger(__name__)
 
@@ -150,13 +151,15 @@ class Coordinator:
         return ""
 
     async def _tidy(self) -> None:
-        """Delete old Maintenances, and free the node and the lock of one that was deleted while it ran."""
+        """Delete old Maintenances and the wheels of upgrades, and free the node and the lock of a Maintenance
+        that was deleted while it ran."""
         nodes = (await self._client.list(Node)).items
         lock = await MaintenanceLock.read(self._client)
         requests = maintenance.by_age((await self._client.list(Maintenance)).items)
         if any(map(maintenance.is_active, requests)):
             return
         writes = [*uncordons(nodes), *lock.release()]
+        writes += map(operations.delete, await unused_parts(self._client, requests))
         seen: Counter[tuple[str, str]] = Counter()
         # The newest come first, so they are the ones that are kept.
         for request in requests:

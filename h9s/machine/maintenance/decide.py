@@ -1,13 +1,16 @@
-"""Decides on the next step of a Maintenance, which is a round of reboots or a drill. Pure.
+"""Decides on the next step of a Maintenance, which is a round of reboots, a drill or an upgrade. Pure.
 
 The invariant: a Maintenance takes at most one machine out of service at a time, `status.remaining[0]`, and
-begins with it only while the cluster is whole. When it ends, for whatever reason, it removes its cordon. The
-cluster is *whole* if no server, node, copy of a volume or pod of a workload is missing (`Observed.missing`).
+begins a reboot or a drill only while the cluster is whole. When it ends, for whatever reason, it removes
+its cordon. The cluster is *whole* if no server, node, copy of a volume or pod of a workload is missing
+(`Observed.missing`). An upgrade stops no pod, so it only requires that the servers keep their majority.
 
-It goes through these steps, from Planning to Recovering once for each machine:
+It goes through these steps. Those from Planning to Recovering, and both of an upgrade, repeat for each
+machine:
 
-    reboots:  Checking, Planning, Draining, Rebooting, Recovering
-    a drill:  Checking, Planning, Probing, Cutting, Recovering, Reporting
+    reboots:     Checking, Planning, Draining, Rebooting, Recovering
+    a drill:     Checking, Planning, Probing, Cutting, Recovering, Reporting
+    an upgrade:  Installing, Restarting
 
 Checking and Planning come first, so that most refusals find the cluster untouched: the first change is the
 cordon, in the commit that begins Draining. In some steps machines have to act (`asked_machines`), and the
@@ -18,29 +21,29 @@ next decision.
 from __future__ import annotations
 
 import copy
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from h9s._pb.api_pb2 import Operation
 from h9s._pb.core_pb2 import Node, Pod
-from h9s._pb.maintenance_pb2 import MachineAnswer, Maintenance, MaintenanceStatus
+from h9s._pb.maintenance_pb2 import MachineAnswer, Maintenance
 from h9s._pb.plans_pb2 import PlanResponse
 from h9s.api.backups import generations
 from h9s.api.machines import maintenance as words
-from h9s.api.nodes import drain_guards
-from h9s.api.objects import controller_of
 from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.client.machines.maintenance_plans import (
+    drain_options,
     eviction_refusal,
-    evictions_for,
     plan_refusal,
     predicted,
     restart_sequence,
 )
-from h9s.diagnosis.verdict import Subject, count, is_deleted, listed, one_line
+from h9s.client.nodes.drain_decision import DrainState, DrainStep, copies_on, decide_drain
+from h9s.diagnosis.verdict import Subject, count, listed, one_line
+from h9s.machine.maintenance.eviction_pace import next_evictions
 from h9s.machine.maintenance.observed import WORKLOADS, Observed
+from h9s.machine.upgrade.readiness import missing_replica, restart_problem
 from h9s.presentation import plans
 from h9s.syntax.durations import exact_duration
 from h9s.syntax.suggestions import suggestion
@@ -49,14 +52,14 @@ from h9s.syntax.suggestions import suggestion
 SETTLE_SECONDS = 10
 #: How long a new Maintenance waits for a cluster that is not whole, before it is refused.
 PATIENCE_SECONDS = 10
-#: A replacement that has found no node for this long will find none until the machine is back.
-_NO_ROOM_SECONDS = 30
 #: A pod that is created on a node more than this long after the cordon ignores cordons. It is not evicted,
 #: because its replacement would come to the node too.
 _CORDON_SECONDS = 5
 _MOST_PREDICTIONS = 500
 #: The steps in which the machine whose turn it is goes away.
-_AWAY_STEPS = (words.REBOOTING, words.CUTTING)
+_AWAY_STEPS = (words.REBOOTING, words.CUTTING, words.RESTARTING)
+#: The steps in which that machine first agrees, then acts, and then reports a result.
+ACTING_STEPS = (*_AWAY_STEPS, words.INSTALLING)
 #: The steps in which nothing has happened to that machine yet. A new Maintenance has the step "".
 _HARMLESS_STEPS = ("", words.CHECKING, words.PLANNING, words.PROBING)
 
@@ -91,6 +94,12 @@ def answer_of(maintenance: Maintenance, machine: str) -> MachineAnswer | None:
     return answer if answer is not None and answer.step == maintenance.status.step else None
 
 
+def has_result(answer: MachineAnswer) -> bool:
+    """Return whether a machine has reported how its action in a step has ended."""
+    is_done = bool(answer.installed) if answer.step == words.INSTALLING else answer.returned
+    return is_done or bool(answer.refusal)
+
+
 def asked_machines(maintenance: Maintenance) -> list[str]:
     """Return the machines that have to answer the present step."""
     status = maintenance.status
@@ -98,7 +107,7 @@ def asked_machines(maintenance: Maintenance) -> list[str]:
         return [name for name in (*status.remaining, status.observer) if name]
     if status.step in (words.PROBING, words.REPORTING):
         return [status.observer]
-    if status.step in _AWAY_STEPS and status.remaining:
+    if status.step in ACTING_STEPS and status.remaining:
         return [status.remaining[0]]
     return []
 
@@ -113,80 +122,6 @@ def uncordons(nodes: Iterable[Node]) -> Iterator[Operation]:
             yield operations.update(changed)
 
 
-# -- the pace of a drain
-
-
-def next_evictions(leaving: Sequence[Pod], observed: Observed, status: MaintenanceStatus) -> Iterator[Pod]:
-    """Yield those of the pods that can leave the machine now.
-
-    Even without a disruption budget, a workload gives up only one ready pod or a quarter of them, and then
-    waits until its pods on other nodes are ready.
-    """
-    machine = status.remaining[0]
-    leaving = _movable_first(leaving, observed, status)
-
-    # Pods that serve no workload go at once. The others go workload by workload.
-    serving: defaultdict[str, list[Pod]] = defaultdict(list)
-    for pod in filter(pods.is_active, leaving):
-        owner = _owner(pod)
-        if pods.is_ready(pod) and owner and observed.workloads.get(owner) not in status.ignored:
-            serving[owner].append(pod)
-        else:
-            yield pod
-
-    members: defaultdict[str, list[Pod]] = defaultdict(list)
-    for pod in filter(pods.is_active, observed.pods):
-        members[_owner(pod)].append(pod)
-    stopping = {_owner(pod) for pod in leaving if is_deleted(pod)}
-    for owner, own in serving.items():
-        is_short = owner in stopping or len(members[owner]) < observed.replicas.get(owner, 0)
-        yield from _next_of_workload(own, members[owner], machine, is_short=is_short, now=observed.now)
-
-
-def _movable_first(leaving: Sequence[Pod], observed: Observed, status: MaintenanceStatus) -> Sequence[Pod]:
-    """Return the pods that can run elsewhere or, when none of those is left, the others.
-
-    What can run nowhere else goes last, because the replacements of the others may need it to start.
-    """
-    stopped = {
-        prediction.subject
-        for prediction in status.predictions
-        if prediction.machine == status.remaining[0] and prediction.severity == plans.OUTAGE
-    }
-    movable = [pod for pod in leaving if observed.workloads.get(_owner(pod)) not in stopped]
-    return movable or leaving
-
-
-def _next_of_workload(
-    serving: Sequence[Pod], members: Sequence[Pod], machine: str, *, is_short: bool, now: float
-) -> Sequence[Pod]:
-    """Return those of a workload's ready pods on the machine that can go now.
-
-    `members` has all its active pods. `is_short` says that it has yet to replace one that was evicted.
-    """
-    starting = [pod for pod in members if not pods.is_ready(pod) and pod.spec.node_name != machine]
-    if starting and all(_finds_no_room(pod, now) for pod in starting):
-        # No replacement can start before the machine is back, so waiting would not help.
-        return serving
-    if starting or is_short:
-        return []
-    return serving[: max(1, len(members) // 4)]
-
-
-def _finds_no_room(pod: Pod, now: float) -> bool:
-    return pods.is_unschedulable(pod) and now - _created(pod) >= _NO_ROOM_SECONDS
-
-
-def _owner(pod: Pod) -> str:
-    """Return the uid of the pod's controller, or "" if it has none."""
-    owner = controller_of(pod)
-    return owner.uid if owner is not None else ""
-
-
-def _created(pod: Pod) -> int:
-    return pod.metadata.creation_timestamp.seconds
-
-
 class _Decider:
     """The maker of one decision. It changes its own copy of the Maintenance, and collects the writes."""
 
@@ -195,6 +130,7 @@ class _Decider:
         self._decision = Decision(self._maintenance)
         self._spec, self._status = self._maintenance.spec, self._maintenance.status
         self._is_drill = self._spec.action == words.DRILL
+        self._is_upgrade = self._spec.action == words.UPGRADE
         #: Whether the reboot window has started this round. Only the window sets `not_after`, the time after
         #: which no further machine is drained. Such a round skips the machines that it cannot reboot.
         self._is_window = self._spec.HasField("not_after") and not self._is_drill
@@ -242,6 +178,8 @@ class _Decider:
             words.CUTTING: self._await_return,
             words.RECOVERING: self._recover,
             words.REPORTING: self._report,
+            words.INSTALLING: self._await_installation,
+            words.RESTARTING: self._await_restart,
         }
         # A new Maintenance has no step yet.
         work = steps.get(self._status.step, self._accept)
@@ -265,7 +203,8 @@ class _Decider:
             # `_await_return` notes the complaint of a machine that is back, and `_check` drops a machine that
             # needs no reboot.
             if not answer.returned and not self._needs_no_reboot(answer):
-                refusals.append(f"{name} refuses: {answer.refusal}")
+                verb = "was not upgraded" if self._is_upgrade else "refuses"
+                refusals.append(f"{name} {verb}: {answer.refusal}")
         return refusals
 
     def _needs_no_reboot(self, answer: MachineAnswer) -> bool:
@@ -280,7 +219,7 @@ class _Decider:
     # -- the steps, in their order
 
     def _accept(self) -> None:
-        """Choose the machines of a new Maintenance and their order, and begin to check them."""
+        """Choose the machines of a new Maintenance and their order, and begin its first step."""
         status, observed = self._status, self._observed
         known = restart_sequence(observed.leader, observed.nodes.values())
         status.remaining[:] = dict.fromkeys(self._spec.machines or known)
@@ -298,7 +237,8 @@ class _Decider:
             status.phase, status.cluster_id = words.RUNNING, observed.leader.cluster_id
             if self._spec.ignore_unready:
                 status.ignored.extend(str(each) for each in observed.missing if each.kind in WORKLOADS)
-            self._enter(words.CHECKING)
+            # An upgrade asks each machine only at its turn, so one that is off does not block all others.
+            self._enter(words.INSTALLING if self._is_upgrade else words.CHECKING)
 
     def _check(self) -> None:
         """Drop the machines that need no reboot, and refuse early if one of the others cannot be drained."""
@@ -402,30 +342,46 @@ class _Decider:
     def _drain(self) -> None:
         """Evict the machine's pods a few at a time, and let it reboot when they have gone."""
         machine, observed, status = self._machine, self._observed, self._status
-        if machine in observed.nodes and not observed.nodes[machine].spec.unschedulable:
-            self._give_up(f"somebody has uncordoned {machine} during its drain")
-            return
+        step = self._next_drain_step()
+        # The reboot would also end a pod that came after the cordon, so the options must allow that too.
         if refusal := self._eviction_refusal(machine):
             self._give_up(refusal)
-            return
+        elif step.refusal and not step.may_pass:
+            self._give_up(step.refusal)
         # The drain itself makes workloads incomplete. Any other trouble pauses it.
-        if not self._are_machines_and_volumes_whole():
+        elif not self._are_machines_and_volumes_whole():
             status.message = f"the drain of {machine} is waiting: {self._missing()}"
-            return
-
-        members = observed.pods_on(machine)
-        evictable = evictions_for(self._spec, members).pods_to_evict
-        leaving = [pod for pod in evictable if _created(pod) <= status.since.seconds + _CORDON_SECONDS]
-        if leaving:
-            names = sorted(f"{pod.metadata.namespace}/{pod.metadata.name}" for pod in leaving)
+        elif step.refusal:
+            status.message = f"the drain of {machine} is waiting: {step.refusal}"
+        elif step.leaving:
+            names = sorted(f"{pod.metadata.namespace}/{pod.metadata.name}" for pod in step.leaving)
             status.message = f"draining {machine}, which still has {listed(names)}"
-            self._decision.evictions.extend(next_evictions(leaving, observed, status))
+            self._decision.evictions.extend(next_evictions(step.leaving, observed, status))
+        elif step.switching:
+            status.message = f"draining {machine}: the volumes of {step.switching} have yet to switch over"
         else:
-            # The apiserver refuses this transaction for as long as a replicated volume needs the machine.
-            self._decision.writes += [
-                operations.evict(pod) for pod in members if drain_guards.is_drain_guard(pod)
-            ]
+            if step.guard is not None:
+                # The apiserver refuses this transaction if a volume needs the machine again by then.
+                self._decision.writes.append(operations.evict(step.guard))
             self._enter(words.REBOOTING)
+
+    def _next_drain_step(self) -> DrainStep:
+        machine, observed = self._machine, self._observed
+        if machine not in observed.nodes:
+            # A server that runs no pods is drained from the start.
+            return DrainStep()
+        members = observed.pods_on(machine)
+        cordoned_by = self._status.since.seconds + _CORDON_SECONDS
+        # Pods that have ended stay, with their logs.
+        uids = {
+            pod.metadata.uid
+            for pod in members
+            if not pods.is_terminal(pod) and pod.metadata.creation_timestamp.seconds <= cordoned_by
+        }
+        copies = copies_on(machine, observed.volumes, observed.nodes.values())
+        return decide_drain(
+            DrainState(observed.nodes[machine], members, copies), uids, drain_options(self._spec)
+        )
 
     def _begin_cut(self) -> None:
         """Let the machine cut itself off, now that the observer has begun to probe."""
@@ -478,6 +434,31 @@ class _Decider:
         )
         self._end(words.SUCCEEDED, summary)
 
+    # -- the steps of an upgrade
+
+    def _await_installation(self) -> None:
+        """Let the machine restart once it has installed the wheel, and the servers can do without it."""
+        machine, status = self._machine, self._status
+        if not status.answers[machine].installed:
+            status.message = f"{machine} is installing {self._spec.wheel.file}"
+        elif problem := restart_problem(self._observed.leader, machine):
+            status.message = f"the upgrade is waiting: {problem}"
+        else:
+            self._enter(words.RESTARTING)
+
+    def _await_restart(self) -> None:
+        """End the machine's turn when it runs the new version and, if it is a server, has caught up."""
+        machine, status, leader = self._machine, self._status, self._observed.leader
+        is_server = any(each.id == machine for each in leader.replicas)
+        if not status.answers[machine].returned or (is_server and missing_replica(leader, machine)):
+            status.message = f"{machine} is restarting with {self._spec.wheel.file}"
+            return
+        status.done.append(status.remaining.pop(0))
+        if status.remaining:
+            self._enter(words.INSTALLING)
+        else:
+            self._end(words.SUCCEEDED, f"the new version is {self._spec.wheel.file}")
+
     # -- changes of the step and of the phase
 
     def _time_out(self, *, is_away: bool) -> None:
@@ -508,7 +489,7 @@ class _Decider:
         self._end(words.REFUSED if is_untouched else words.FAILED, why)
 
     def _end(self, phase: str, message: str) -> None:
-        """End in this phase. The message also says which machines were rebooted, and which were skipped."""
+        """End in this phase. The message also says which machines are done, and which were skipped."""
         status = self._status
         # A Maintenance without a step has never run, so any cordon belongs to another one and must stay.
         if status.step:
@@ -518,6 +499,7 @@ class _Decider:
             skipped = f"skipped {listed(names, 8)}: {'; '.join(status.skipped[name] for name in names)}"
             message = f"{message}; {skipped}" if message else skipped
         if status.done and not self._is_drill:
-            message = f"rebooted {listed(status.done, 8)}; {message}"
+            verb = "upgraded" if self._is_upgrade else "rebooted"
+            message = f"{verb} {listed(status.done, 8)}; {message}"
         status.phase, status.message = phase, one_line(message)
         self._enter("")

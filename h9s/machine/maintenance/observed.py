@@ -14,6 +14,7 @@ from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.maintenance_pb2 import Maintenance
 from h9s._pb.plans_pb2 import PlanResponse
 from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api.machines.maintenance import UPGRADE
 from h9s.api.objects import controller_of
 from h9s.api.volumes import replication
 from h9s.api.volumes.last_copies import has_data
@@ -37,6 +38,7 @@ class Observed:
     leader: ClusterStatusResponse
     nodes: Mapping[str, Node]
     pods: Sequence[Pod] = ()
+    volumes: Sequence[ReplicatedVolume] = ()
     #: How many pods each workload wants, by its uid.
     replicas: Mapping[str, int] = field(default_factory=dict)
     #: By the same uid, the workload as plans name it: for a ReplicaSet, its Deployment.
@@ -56,6 +58,9 @@ class Observed:
 def observe(request: Maintenance, snapshot: Snapshot, *, leader: ClusterStatusResponse) -> Observed:
     """Return what a decision about this Maintenance needs to know of the cluster. This is a rule for
     `Reader.ask`."""
+    if request.spec.action == UPGRADE:
+        # An upgrade stops no pod, and may be what repairs the cluster. So only the majority matters to it.
+        return Observed(snapshot.now, leader, {each.metadata.name: each for each in snapshot.find(Node)})
     objects = listed_objects("", snapshot, (*WORKLOADS, "Pod", "Node", "ReplicatedVolume"))
     workloads = [each for each in objects if isinstance(each, Replicated)]
     missing = dict(_missing_machines_and_copies(request, snapshot, leader))
@@ -69,6 +74,7 @@ def observe(request: Maintenance, snapshot: Snapshot, *, leader: ClusterStatusRe
         leader=leader,
         nodes={each.metadata.name: each for each in snapshot.find(Node)},
         pods=snapshot.find(Pod),
+        volumes=snapshot.find(ReplicatedVolume),
         replicas={each.metadata.uid: getattr(each.spec, "replicas", 0) for each in workloads},
         workloads={each.metadata.uid: str(_top_of(each)) for each in workloads},
         missing={

@@ -16,10 +16,12 @@ from h9s.api.machines import maintenance as words
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.concurrency.time_limit import is_set_within
-from h9s.errors import ConflictError, H9sError
-from h9s.machine.maintenance.decide import answer_of, asked_machines, is_restored
+from h9s.errors import H9sError
+from h9s.machine.maintenance.answers import send_answer
+from h9s.machine.maintenance.decide import ACTING_STEPS, answer_of, asked_machines, has_result, is_restored
 from h9s.machine.maintenance.measurement import NOTICE_SECONDS, Measurement
 from h9s.machine.maintenance.system import System
+from h9s.machine.upgrade.process import UpgradeProcess
 
 logger = logging.getLogger(__name__)
 
@@ -27,8 +29,8 @@ _RETRY_SECONDS = _WATCH_SECONDS = 1.0
 
 
 class Participant:
-    """The part of every machine's controller that reboots it, cuts it off, or measures the drill of another
-    one."""
+    """The part of every machine's controller that reboots or upgrades it, cuts it off, or measures the drill
+    of another one."""
 
     def __init__(
         self,
@@ -37,15 +39,16 @@ class Participant:
         *,
         machine: str,
         system: System,
+        upgrade: UpgradeProcess,
         measure: Callable[[Maintenance], Measurement],
     ) -> None:
         """Follow the Maintenances in `requests`, an informer that the caller runs."""
         self._client, self._requests, self._machine = client, requests, machine
-        self._system, self._measure = system, measure
+        self._system, self._upgrade, self._measure = system, upgrade, measure
         self._changed = asyncio.Event()
         #: By the uid of a Maintenance: this machine's measurement, and the task that runs it.
         self._measurements: dict[str, tuple[Measurement, asyncio.Task[NoReturn]]] = {}
-        #: By the uid of a Maintenance: the answer to send because the reboot or the cut has failed.
+        #: By the uid of a Maintenance: the answer to send because the action has failed.
         self._failures: dict[str, MachineAnswer] = {}
         requests.add_handler(self._on_change)
 
@@ -71,45 +74,65 @@ class Participant:
                         self._measurements[uid] = measurement, group.create_task(measurement.run())
                     try:
                         await self._follow(request)
-                    except H9sError as error:
-                        logger.warning("cannot answer %s yet: %s", request.metadata.name, error.message)
+                    except (H9sError, OSError) as error:
+                        logger.warning("cannot answer %s yet: %s", request.metadata.name, error)
                 await is_set_within(self._changed, _RETRY_SECONDS if asking else None)
         raise AssertionError("the loop does not end")
 
     async def _follow(self, request: Maintenance) -> None:
-        """Answer the present step. If it asks for a reboot or a cut, agree, do it, and report when the
-        machine is back."""
-        step = request.status.step
+        """Answer the present step. If it asks for an action, agree, do it, and report its result."""
         given = answer_of(request, self._machine)
-        is_disruptive = step in (words.REBOOTING, words.CUTTING)
+        has_to_act = request.status.step in ACTING_STEPS
         if given is None:
             answer = await self._first_answer(request)
             if answer is None:
                 return
             # Act only after the cluster has stored the agreement, so that a cancellation cannot be missed.
             is_stored = await self._send(request, answer)
-            if is_stored and is_disruptive and not answer.refusal:
+            if is_stored and has_to_act and not answer.refusal:
                 await self._act(request)
-        # This machine has agreed earlier. Report a failure, or its return once the cut or the reboot is over.
-        elif is_disruptive and not given.returned and not given.refusal:
-            if failure := self._failures.get(request.metadata.uid):
-                await self._send(request, failure)
-            elif step == words.CUTTING:
-                await self._system.remove_cut()
-                await self._send(request, MachineAnswer(returned=True))
-            elif given.boot_id != self._system.boot_id and await self._system.is_serving():
-                await self._send(request, MachineAnswer(returned=True))
+        # This machine has agreed earlier. It never acts again, but only reports.
+        elif has_to_act and not has_result(given):
+            result = await self._result(request, given)
+            if result is not None:
+                await self._send(request, result)
+
+    async def _result(self, request: Maintenance, given: MachineAnswer) -> MachineAnswer | None:
+        """Return how the action of the present step has ended, or None if it is not over."""
+        if failure := self._failures.get(request.metadata.uid):
+            return failure
+        if given.step == words.CUTTING:
+            await self._system.remove_cut()
+            return MachineAnswer(returned=True)
+        has_rebooted = given.boot_id != self._system.boot_id
+        if given.step == words.REBOOTING and not has_rebooted:
+            return None
+        if given.step in words.UPGRADE_STEPS:
+            # The process of an upgrade reports its own result, unless it is killed.
+            if self._upgrade.is_running():
+                return None
+            if given.step == words.INSTALLING or given.installed != self._upgrade.running_version:
+                cause = "a reboot" if has_rebooted else "something else: see `journalctl -u h9s` there"
+                return MachineAnswer(refusal=f"its upgrade was interrupted by {cause}")
+        return MachineAnswer(returned=True) if await self._system.is_serving() else None
 
     async def _first_answer(self, request: Maintenance) -> MachineAnswer | None:
         """Return the answer to a step, or None if there is none to give now."""
         status = request.status
-        # A Maintenance from a backup must not reboot anything. The coordinator cancels it.
+        # A Maintenance from a backup must not reboot or upgrade anything. The coordinator cancels it.
         if is_restored(request, (await self._client.cluster_status()).cluster_id):
             return None
         if abs(self._client.clock.wall() - status.since.seconds) > words.ANSWER_SECONDS:
             answer = MachineAnswer(
                 refusal="its clock disagrees with the time of the step: run `h9s doctor` there"
             )
+        elif status.step in words.UPGRADE_STEPS:
+            answer = MachineAnswer()
+            if self._upgrade.is_running():
+                if status.step == words.RESTARTING:
+                    # The process of the installation has reported its result, and is about to end.
+                    return None
+                answer.refusal = "it is still busy with an earlier upgrade: try again in a few minutes"
         elif status.step not in (words.PROBING, words.REPORTING):
             try:
                 # A machine that is not in `remaining` is the observer of a drill, and undergoes no action.
@@ -129,41 +152,28 @@ class Participant:
         return answer
 
     async def _send(self, request: Maintenance, answer: MachineAnswer) -> bool:
-        """Add to this machine's answer. Return False if the Maintenance has moved on, or if the step that
-        `answer` names was answered or cancelled before."""
-        while True:
-            current = await self._client.get(Maintenance, request.metadata.name)
-            if (current.metadata.uid, current.status.step) != (request.metadata.uid, request.status.step):
-                return False
-            if self._machine not in asked_machines(current):
-                return False
-            # Only a first answer names its step. A later one just adds the return or a failure.
-            if answer.step and (current.spec.cancelled or answer_of(current, self._machine) is not None):
-                return False
-            current.status.answers[self._machine].MergeFrom(answer)
-            try:
-                await self._client.update_status(current)
-            except ConflictError:
-                # All machines answer the first step at once.
-                await asyncio.sleep(self._client.rng.uniform(0, _RETRY_SECONDS))
-            except H9sError as error:
-                if answer.step in (words.REBOOTING, words.CUTTING):
-                    # The answer may be stored all the same, and then the cluster waits for a reboot or cut.
-                    why = f"it did nothing, because the cluster did not confirm its response: {error}"
-                    self._failures = {request.metadata.uid: MachineAnswer(refusal=why)}
-                raise
-            else:
-                return True
+        """Add to this machine's answer, and return whether it was stored."""
+        try:
+            return await send_answer(self._client, request, self._machine, answer)
+        except H9sError as error:
+            if answer.step in ACTING_STEPS:
+                # The answer may be stored all the same, and then the cluster waits for the action.
+                why = f"it did nothing, because the cluster did not confirm its response: {error}"
+                self._failures = {request.metadata.uid: MachineAnswer(refusal=why)}
+            raise
 
     async def _act(self, request: Maintenance) -> None:
-        logger.warning("%s: this machine begins its %s", request.metadata.name, request.spec.action.lower())
+        name, step = request.metadata.name, request.status.step
+        logger.warning("%s: this machine begins the step %s", name, step)
         self._failures = {}
         try:
-            if request.spec.action == words.REBOOT:
+            if step == words.REBOOTING:
                 await self._system.reboot()
-            else:
+            elif step == words.CUTTING:
                 await asyncio.sleep(NOTICE_SECONDS)
                 await self._hold_cut(request)
+            else:
+                self._upgrade.start("upgrade-step", name)
         except (H9sError, OSError) as error:
             self._failures = {request.metadata.uid: MachineAnswer(refusal=str(error))}
 

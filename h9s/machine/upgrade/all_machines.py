@@ -1,120 +1,71 @@
-"""Upgrades all machines of the cluster, one after the other."""
+"""Asks the cluster to upgrade all its machines, and prints the progress. The cluster does the work."""
 
 from __future__ import annotations
 
-import logging
-import random
-from collections.abc import Awaitable, Callable
-from dataclasses import replace
-
-from h9s._pb import core_pb2
+from h9s._pb.maintenance_pb2 import Maintenance
+from h9s.api.machines import maintenance
 from h9s.client.client import Client
-from h9s.client.machines.maintenance_plans import restart_sequence
-from h9s.concurrency.time_limit import time_limit
-from h9s.concurrency.waiting import wait_until
-from h9s.errors import H9sError, RefusedError, TimeoutExpiredError
-from h9s.machine.server_calls import find_leader
-from h9s.machine.upgrade.lease import reserved_for_upgrades
-from h9s.machine.upgrade.upgrade_request import (
-    Answer,
-    UpgradeRequest,
-    read_answer,
-    read_request,
-    remove_request,
-    store_wheel,
-    write_request,
-)
-from h9s.programs.progress import Progress, Step
+from h9s.client.machines.maintenance_progress import follow_maintenance
+from h9s.diagnosis.maintenance import how_to_finish
+from h9s.errors import RefusedError
+from h9s.machine.upgrade.lease import MaintenanceLock
+from h9s.machine.upgrade.wheels import store_wheel
+from h9s.programs.progress import Progress
+from h9s.syntax.control_characters import printable
 
-logger = logging.getLogger(__name__)
-
-#: How long a machine may take to begin, and to finish, in seconds. pip may have much to download.
-_BEGIN_SECONDS = 90.0
-_FINISH_SECONDS = 1200.0
-_INTERVAL_SECONDS = 0.5
-_CLEAN_UP_SECONDS = 5.0
+#: How long each step may take. pip may have much to download.
+_STEP_SECONDS = 1200
+#: The annotation of a Maintenance that says what the command was given. The same command finds it by that.
+SOURCE = "h9s.io/upgrade-source"
 
 
-class ClusterUpgrade:
-    """Asks one machine after the other to install a wheel."""
+async def start_upgrade(
+    client: Client, file: str, content: bytes, *, server: str, version: str, source: str
+) -> Maintenance:
+    """Upload a wheel, which `server` has installed under the name `version`, and create its Maintenance.
+    Raises RefusedError if somebody holds the maintenance lock."""
+    if refusal := (await MaintenanceLock.read(client)).refusal_of_new():
+        raise RefusedError(refusal)
+    request = Maintenance()
+    request.metadata.name = f"upgrade-{client.rng.getrandbits(32):08x}"
+    request.metadata.annotations[SOURCE] = source
+    spec = request.spec
+    spec.action, spec.timeout_seconds = maintenance.UPGRADE, _STEP_SECONDS
+    spec.wheel.CopyFrom(await store_wheel(client, request.metadata.name, file, content))
+    spec.wheel.server, spec.wheel.version = server, version
+    return await client.create(request)
 
-    def __init__(self, client: Client, *, progress: Progress, rng: random.Random) -> None:
-        """Prepare the upgrade. `client` must be an administrator's."""
-        self._client = client
-        self._progress = progress
-        self._rng = rng
 
-    async def run(self, file: str, content: bytes) -> None:
-        """Upgrade all machines to this wheel. Machines that run it already stay as they are.
+async def upgrade_in_progress(client: Client) -> Maintenance | None:
+    """Return the Maintenance of an upgrade that has not ended, if there is one."""
+    newest_first = maintenance.by_age((await client.list(Maintenance)).items, maintenance.UPGRADE)
+    return next(filter(maintenance.is_active, reversed(newest_first)), None)
 
-        Raises RefusedError at the first machine that fails; those after it are not touched.
-        """
-        leader = await find_leader(self._client, self._client.config.servers)
-        if leader is None:
-            raise RefusedError("no server reports that it is the leader: `h9s doctor` shows why")
-        machines = restart_sequence(leader, (await self._client.list(core_pb2.Node)).items)
-        async with reserved_for_upgrades(self._client):
-            await self._upgrade_each(machines, file, content)
 
-    async def _upgrade_each(self, machines: list[str], file: str, content: bytes) -> None:
-        wheel = await store_wheel(self._client, file, content)
-        try:
-            for machine in machines:
-                request_id = f"{self._rng.getrandbits(64):016x}"
-                with self._progress.step(machine) as step:
-                    await self._upgrade(replace(wheel, id=request_id, machine=machine), step)
-        except H9sError as error:
-            raise RefusedError(f"{machine} was not upgraded: {error.message}") from error
-        finally:
-            await self._remove(wheel)
+async def watch_upgrade(client: Client, request: Maintenance, progress: Progress) -> Maintenance:
+    """Print the progress of an upgrade, and return its Maintenance when it has ended."""
+    shown_count = 0
+    async for current, news in follow_maintenance(client, request):
+        request, status = current, current.status
+        for machine in status.done[shown_count:]:
+            progress.show(machine, f"runs {request.spec.wheel.file}", done=True)
+        shown_count = len(status.done)
+        if news:
+            progress.show(status.remaining[0] if status.remaining else "", printable(news), done=False)
+    progress.clear()
+    return request
 
-    async def _remove(self, wheel: UpgradeRequest) -> None:
-        try:
-            async with time_limit(_CLEAN_UP_SECONDS):
-                await remove_request(self._client, wheel)
-        except (H9sError, TimeoutError) as error:
-            # The next upgrade replaces it.
-            logger.info("the wheel stays in the cluster: %s", error)
 
-    async def _upgrade(self, request: UpgradeRequest, step: Step) -> None:
-        await write_request(self._client, request)
-        answer: Answer | None = None
-
-        # These two functions return what is still awaited, or "" once it has happened.
-        async def missing_begin() -> str:
-            if await read_answer(self._client, request) is not None:
-                return ""
-            current = await read_request(self._client)
-            if current is None or current.id != request.id:
-                raise RefusedError("somebody else has already started to upgrade all machines")
-            return "its upgrade to begin"
-
-        async def missing_end() -> str:
-            nonlocal answer
-            answer = await read_answer(self._client, request)
-            return "" if answer is not None and answer.is_finished else "its upgrade to finish"
-
-        try:
-            await self._wait(missing_begin, request, _BEGIN_SECONDS, step)
-        except TimeoutExpiredError as error:
-            raise TimeoutExpiredError(
-                "the upgrade did not start; run `h9s status` there, or if the machine is permanently gone, "
-                f"`howbectl delete node {request.machine}` here"
-            ) from error
-        await self._wait(missing_end, request, _FINISH_SECONDS, step)
-        assert answer is not None
-        if answer.error:
-            raise RefusedError(answer.error)
-        step.result = f"runs {request.file}"
-
-    async def _wait(
-        self, missing: Callable[[], Awaitable[str]], request: UpgradeRequest, timeout: float, step: Step
-    ) -> None:
-        await wait_until(
-            missing,
-            what=f"the upgrade of {request.machine}",
-            timeout=timeout,
-            interval=_INTERVAL_SECONDS,
-            on_missing=step.waiting_for,
-            clock=self._client.clock,
-        )
+def require_outcome(request: Maintenance, expected: str) -> str:
+    """Return how an upgrade has ended. Raises RefusedError, with the way to go on, if its phase is neither
+    the expected one nor Succeeded."""
+    status = request.status
+    summary = f"{status.phase}: {status.message}"
+    if status.phase in (expected, maintenance.SUCCEEDED):
+        return printable(summary)
+    # The message is one short line, but the end of pip's output, for example, is longer.
+    for machine in status.remaining[:1]:
+        refusal = status.answers[machine].refusal if machine in status.answers else ""
+        if refusal and refusal not in summary:
+            summary += f"\n{machine} has reported:\n{refusal}"
+    raise RefusedError(printable(f"{summary}\nTo upgrade the remaining machines, {how_to_finish(request)}"))

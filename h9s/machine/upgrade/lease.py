@@ -1,10 +1,10 @@
 """The Lease that lets only one upgrade, round of reboots or drill happen at a time.
 
 It lasts for a minute and is renewed, so a machine that dies during its upgrade does not block the others for
-longer.
+longer. A Maintenance holds it from its first step to its last. A machine that is upgraded by hand holds it
+during its restart.
 
-`h9s upgrade --all` also holds a second Lease, the *reservation*. It keeps reboots and drills from starting
-between the upgrades of two machines.
+While a machine runs 0.4.0, there is also a second Lease, the *reservation* (see `previous_release`).
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from __future__ import annotations
 import asyncio
 import copy
 import logging
-import math
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 
 from h9s._pb import coordination_pb2, meta_pb2
 from h9s.api.machines.upgrades import NAMESPACE, RESERVATION, UPGRADE, is_held
@@ -32,36 +32,29 @@ _INTERVAL_SECONDS = 15.0
 _RELEASE_SECONDS = 5.0
 #: The prefix of the holder's name if the holder is a Maintenance. No machine has such a name.
 _MAINTENANCE = "maintenance/"
-#: The holder of the reservation. It appears in messages: "the cluster is being upgraded".
-_ALL_MACHINES = "the cluster"
 
 
 @asynccontextmanager
-async def upgrade_lease(client: Client, machine: str, name: str = UPGRADE) -> AsyncIterator[None]:
-    """Hold the Lease `name` for `machine` during the block. Raises RefusedError if somebody else has it."""
+async def upgrade_lease(
+    client: Client, machine: str, name: str = UPGRADE
+) -> AsyncIterator[Callable[[], Awaitable[None]]]:
+    """Hold the Lease `name` for `machine` during the block. Raises RefusedError if somebody else has it.
+
+    Renewals can fail, so the block gets a function to call right before it changes anything. That function
+    renews the Lease, and raises H9sError if it is lost.
+    """
     await _take(client, machine, name)
-    renewal = asyncio.create_task(_renew(client, machine, name))
+    renewal = asyncio.create_task(_keep_renewing(client, machine, name))
     try:
-        yield
+        yield partial(_renew, client, machine, name)
     finally:
         renewal.cancel()
-        await release_lease(client, machine, name)
-
-
-@asynccontextmanager
-async def reserved_for_upgrades(client: Client) -> AsyncIterator[None]:
-    """Keep reboots and drills from taking the Lease. Raises RefusedError if one has it."""
-    async with upgrade_lease(client, _ALL_MACHINES, RESERVATION):
-        lock = await MaintenanceLock.read(client)
-        if lock.maintenance and (reason := refusal(lock.lease, _ALL_MACHINES, now=lock.now)):
-            raise RefusedError(reason)
-        yield
+        await _release(client, machine, name)
 
 
 @dataclass(frozen=True)
 class MaintenanceLock:
-    """Both Leases as they were read at the time `now`, for use by a Maintenance (a round of reboots or a
-    drill).
+    """Both Leases as they were read at the time `now`, for use by a Maintenance.
 
     It writes nothing itself. It returns operations, which the Maintenance commits together with its steps.
     """
@@ -82,10 +75,16 @@ class MaintenanceLock:
         """The name of the Maintenance that has taken the Lease, or ""."""
         return self.lease.spec.holder_identity.partition(_MAINTENANCE)[2]
 
+    def is_held_by(self, maintenance: str) -> bool:
+        """Return whether the Maintenance of this name has the Lease, and that has not expired."""
+        return self.maintenance == maintenance and is_held(self.lease, now=self.now)
+
     def refusal(self, maintenance: str) -> str:
         """Return why the Maintenance of this name cannot have the Lease, or ""."""
-        if self.maintenance == maintenance:
-            return ""
+        return "" if self.maintenance == maintenance else self.refusal_of_new()
+
+    def refusal_of_new(self) -> str:
+        """Return why no further Maintenance can start now, or ""."""
         # The empty name matches no holder, so anybody who holds one of the Leases is in the way.
         return refusal(self.lease, "", now=self.now) or refusal(self.reservation, "", now=self.now)
 
@@ -128,7 +127,7 @@ def refusal(lease: coordination_pb2.Lease, machine: str, *, now: float) -> str:
 
 
 async def _take(client: Client, machine: str, name: str) -> None:
-    lease, _ = await client.look_up(coordination_pb2.Lease, name, NAMESPACE)
+    lease = await _read(client, name)
     if lease is not None and (reason := refusal(lease, machine, now=client.clock.wall())):
         raise RefusedError(reason)
     try:
@@ -137,33 +136,42 @@ async def _take(client: Client, machine: str, name: str) -> None:
         raise RefusedError("another machine has just begun its upgrade: wait for it") from error
 
 
-async def _renew(client: Client, machine: str, name: str) -> None:
+async def _keep_renewing(client: Client, machine: str, name: str) -> None:
     while True:
         await asyncio.sleep(_INTERVAL_SECONDS)
         try:
-            lease, _ = await client.look_up(coordination_pb2.Lease, name, NAMESPACE)
-            if lease is not None and lease.spec.holder_identity == machine:
-                await _write(client, lease, machine)
+            await _renew(client, machine, name)
         except H9sError as error:
             # The only apiserver may be the one that restarts.
             logger.debug("cannot renew the lease of the upgrade: %s", error.message)
 
 
-async def release_lease(client: Client, machine: str, name: str, *, ended: float = math.inf) -> None:
-    """Try to free the Lease if this machine has it. `ended` is when the machine's upgrade ended: a Lease
-    that was renewed later is still in use, and stays."""
-
-    async def read() -> coordination_pb2.Lease | None:
-        return (await client.look_up(coordination_pb2.Lease, name, NAMESPACE))[0]
+async def _renew(client: Client, machine: str, name: str) -> None:
+    """Renew the Lease. Raises RefusedError if it was deleted, or somebody else has taken it."""
 
     async def write(lease: coordination_pb2.Lease | None) -> None:
-        if lease and lease.spec.holder_identity == machine and lease.spec.renew_time.seconds <= ended:
+        if lease is None or lease.spec.holder_identity != machine:
+            raise RefusedError(f"the upgrade of {machine} has lost the maintenance lock; nothing was changed")
+        await _write(client, lease, machine)
+
+    await read_merge_write(client, partial(_read, client, name), write)
+
+
+async def _read(client: Client, name: str) -> coordination_pb2.Lease | None:
+    return (await client.look_up(coordination_pb2.Lease, name, NAMESPACE))[0]
+
+
+async def _release(client: Client, machine: str, name: str) -> None:
+    """Try to free the Lease if this machine has it."""
+
+    async def write(lease: coordination_pb2.Lease | None) -> None:
+        if lease and lease.spec.holder_identity == machine:
             await _write(client, lease, "")
 
     try:
         async with time_limit(_RELEASE_SECONDS):
             # Retry after a conflict, because a renewal that was cancelled may still get stored.
-            await read_merge_write(client, read, write)
+            await read_merge_write(client, partial(_read, client, name), write)
     except (H9sError, TimeoutError) as error:
         logger.info("the lease of the upgrade will expire in a minute: %s", error)
 

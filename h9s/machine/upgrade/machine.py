@@ -5,6 +5,9 @@
 version whether it can read the machine's files. Then it restarts h9s with that version, and waits until the
 machine is back.
 3. `remove_old` deletes all versions but the running one and the one before.
+
+When the cluster upgrades all machines, `install_wheel` and `take_turn` do the same. The Maintenance then
+holds the Lease.
 """
 
 from __future__ import annotations
@@ -12,8 +15,11 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TypeVar
 
 from h9s._pb import cluster_pb2, core_pb2
 from h9s.client.client import Client
@@ -41,6 +47,8 @@ from h9s.machine_parts.probes import fetch
 from h9s.machine_parts.settings import MachineSettings, load_settings
 from h9s.programs.progress import Progress, Step
 from h9s.syntax.addresses import format_address
+
+T = TypeVar("T")
 
 #: How long a machine of normal speed may take to be ready after its restart.
 _READY_SECONDS = 120.0
@@ -87,11 +95,26 @@ class MachineUpgrade:
         self._versions = InstalledVersions(layout, installation=installation)
         self._progress = progress
         self._clock = clock
+        # All calls share one event loop, because gRPC prints errors if a call ends after its loop was closed.
+        self._runner = asyncio.Runner()
 
     @property
     def machine(self) -> str:
         """This machine's name in the cluster."""
         return self._identity.node_name
+
+    def ask(self, work: Callable[[Client], Awaitable[T]]) -> T:
+        """Run `work` with a client of the cluster, and return its result."""
+
+        async def run() -> T:
+            async with self._client() as client:
+                return await work(client)
+
+        return self._runner.run(run())
+
+    def close(self) -> None:
+        """Let work that a signal has interrupted clean up, and close the event loop."""
+        self._runner.close()
 
     def install(self, source: str, *, find_links: Sequence[str] = ()) -> str:
         """Install a version beside the running one; return its name. `source` is as for
@@ -101,12 +124,21 @@ class MachineUpgrade:
         """
         # This raises RefusedError if h9s was not installed by scripts/install.
         self._versions.running()
-        asyncio.run(self._check_cluster())
+        self.ask(self._check_cluster)
         if source in self._installation.versions:
             return self._installation.usable(source, find_links=find_links)
         with self._progress.step("installation") as step:
             step.result = name = self._installation.install(source, find_links=find_links)
         return name
+
+    async def install_wheel(self, file: str, content: bytes) -> str:
+        """Install a wheel that came from the cluster beside the running version; return its name."""
+        # This raises RefusedError if h9s was not installed by scripts/install.
+        self._versions.running()
+        with TemporaryDirectory() as folder:
+            wheel = Path(folder, Path(file).name)
+            await asyncio.to_thread(wheel.write_bytes, content)
+            return await asyncio.to_thread(self._installation.install, str(wheel))
 
     def installed(self) -> str:
         """Return the version that was installed last. Raises RefusedError if that was not by
@@ -136,17 +168,22 @@ class MachineUpgrade:
         Raises RefusedError if that is not possible now, UnavailableError if the version does not get ready;
         the message says how to return.
         """
-        asyncio.run(self._switch(name))
+        self.ask(partial(self._switch, name=name))
+
+    async def take_turn(self, client: Client, name: str, require_lock: Callable[[], Awaitable[None]]) -> None:
+        """Do what `switch` and `remove_old` do, for a caller that holds the Lease. `require_lock` raises
+        H9sError if it no longer does."""
+        await self._switch_with_lock(client, name, require_lock)
+        await asyncio.to_thread(self.remove_old)
 
     def remove_old(self) -> None:
         """Remove all versions but the running one and the one before."""
         for old in self._versions.remove_old():
             self._progress.show("removed", old, done=True)
 
-    async def _check_cluster(self) -> None:
-        async with self.client() as client:
-            if not await self._is_only_server_down(client):
-                await self._require_dispensable(client)
+    async def _check_cluster(self, client: Client) -> None:
+        if not await self._is_only_server_down(client):
+            await self._require_dispensable(client)
 
     async def _is_only_server_down(self, client: Client) -> bool:
         """Return whether this is the cluster's only server and does not work, perhaps since its last upgrade:
@@ -158,21 +195,31 @@ class MachineUpgrade:
             return False
         return await find_leader(client, servers) is None
 
-    async def _switch(self, name: str) -> None:
-        async with self.client() as client:
-            if await self._is_only_server_down(client):
-                level = await asyncio.to_thread(compatibility.stored_feature_level, self._layout)
-                await self._replace(client, name, feature_level=level)
-                return
-            async with upgrade_lease(client, self._identity.node_name):
-                leader = await self._require_dispensable(client)
-                await self._replace(client, name, feature_level=leader.feature_level)
+    async def _switch(self, client: Client, name: str) -> None:
+        if await self._is_only_server_down(client):
+            level = await asyncio.to_thread(compatibility.stored_feature_level, self._layout)
+            await self._require_compatible(name, feature_level=level)
+            await self._replace(client, name)
+            return
+        async with upgrade_lease(client, self._identity.node_name) as require_lock:
+            await self._switch_with_lock(client, name, require_lock)
 
-    async def _replace(self, client: Client, name: str, *, feature_level: int) -> None:
-        """Restart with an installed version if it can take over. `feature_level` is the cluster's."""
+    async def _switch_with_lock(
+        self, client: Client, name: str, require_lock: Callable[[], Awaitable[None]]
+    ) -> None:
+        leader = await self._require_dispensable(client)
+        await self._require_compatible(name, feature_level=leader.feature_level)
+        # The checks may have taken long, and whoever has the lock now may be taking another machine down.
+        await require_lock()
+        await self._replace(client, name)
+
+    async def _require_compatible(self, name: str, *, feature_level: int) -> None:
+        """Raise RefusedError unless an installed version can take over. `feature_level` is the cluster's."""
+        await asyncio.to_thread(compatibility.ask, self._versions.program(name), feature_level=feature_level)
+
+    async def _replace(self, client: Client, name: str) -> None:
+        """Restart with an installed version."""
         before = self._versions.running()
-        program = self._versions.program(name)
-        await asyncio.to_thread(compatibility.ask, program, feature_level=feature_level)
         self._versions.switch(name)
         if before == name and load_supervisor(self._layout.supervisor_state) is not None:
             self._progress.show("restart", f"not needed: {name} is already running", done=True)
@@ -269,7 +316,7 @@ class MachineUpgrade:
                 return ""
         return missing_node(await client.get(core_pb2.Node, machine), version=state.version)
 
-    def client(self) -> Client:
+    def _client(self) -> Client:
         """Return a client with the most rights that this machine has."""
         config = load_client_config(client_configs(self._layout))
         assert config is not None, "every machine of a cluster has one"

@@ -19,7 +19,7 @@ from h9s.machine.server_calls import client_configs, find_leader, load_client_co
 from h9s.machine.supervisor.state import load_supervisor
 from h9s.machine_parts.layout import Layout
 
-#: With `--all`, the refusal travels in an event, so it names only this many nodes.
+#: With `--all`, the refusal travels through the cluster, so it names only this many nodes.
 _MAX_NAMED = 20
 
 

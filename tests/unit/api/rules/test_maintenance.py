@@ -8,6 +8,7 @@ from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.rules import rules_of
 
 RULES = rules_of(Maintenance)
+WHEEL = {"file": "h9s-0.5.0+ours-py3-none-any.whl", "sha256": "0" * 64, "parts": 17}
 
 
 @pytest.mark.parametrize(
@@ -18,6 +19,12 @@ RULES = rules_of(Maintenance)
         ({"action": "Drill", "machines": ["a"], "cut_seconds": 301}, "spec.cutSeconds"),
         ({"action": "Drill", "machines": ["a"], "force": True}, "spec.force"),
         ({"action": "Reboot", "cut_seconds": 60}, "spec.cutSeconds"),
+        ({"action": "Reboot", "wheel": WHEEL}, "spec.wheel"),
+        ({"action": "Upgrade"}, "spec.wheel"),
+        ({"action": "Upgrade", "wheel": WHEEL, "force": True}, "spec.force"),
+        ({"action": "Upgrade", "wheel": WHEEL | {"file": "../h9s-1.whl"}}, "spec.wheel.file"),
+        ({"action": "Upgrade", "wheel": WHEEL | {"sha256": ""}}, "spec.wheel.sha256"),
+        ({"action": "Upgrade", "wheel": WHEEL | {"parts": 0}}, "spec.wheel.parts"),
     ],
 )
 def test_wrong_orders(spec, path):

@@ -14,6 +14,7 @@ from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.maintenance_pb2 import Maintenance, MaintenanceSpec
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.kinds import RBAC_GROUP, kind_of
+from h9s.api.machines.maintenance import UPGRADE_LEVEL
 from h9s.api.machines.upgrades import NAMESPACE, RESERVATION, UPGRADE
 from h9s.api.objects import encode, object_key
 from h9s.apiserver.auth.attributes import Attributes
@@ -23,7 +24,7 @@ from h9s.apiserver.auth.rules import Grants, Rule
 from h9s.apiserver.system_objects.roles import SystemRoles
 from h9s.client import operations
 from h9s.client.operations import check, create, delete, update, update_owners, update_status
-from h9s.errors import ForbiddenError, InvalidError, UnavailableError
+from h9s.errors import ForbiddenError, InvalidError, RefusedError, UnavailableError
 from h9s.pki import ROLE_COMPONENT, ROLE_GATEWAY, ROLE_USER, Identity
 from tests.builders.access import binding, granted, role, rule
 from tests.builders.metadata import meta, namespace
@@ -285,6 +286,36 @@ async def test_only_administrators_order_reboots_and_a_node_answers_only_for_its
         (changed := Maintenance(status=more)).MergeFrom(order)
         with pytest.raises(ForbiddenError, match="only give its own answer"):
             await cluster.commit(operations.update_status(changed), caller=NODE_1)
+
+
+def upgrade_order():
+    wheel: Any = {"file": "h9s-2.0-py3-none-any.whl", "sha256": "0" * 64, "parts": 1}
+    return Maintenance(metadata=ObjectMeta(name="a"), spec=MaintenanceSpec(action="Upgrade", wheel=wheel))
+
+
+@virtual
+async def test_the_right_to_write_maintenances_is_not_enough_to_order_or_change_an_upgrade():
+    may = rule("*", "maintenances maintenances/status upgrades", "h9s.io")
+    cluster, _ = await cluster_with(*granted(may, ns=""))
+    with pytest.raises(ForbiddenError, match="only administrators"):
+        await cluster.commit(create(upgrade_order()), caller=ALICE)
+    await cluster.commit(create(upgrade_order()))
+    other_wheel, other_step = upgrade_order(), upgrade_order()
+    other_wheel.spec.wheel.sha256, other_step.status.step = "1" * 64, "Restarting"
+    for caller in (ALICE, OPERATOR, CONTROLLERS, NODE_1):
+        for change in (update(other_wheel), operations.update_status(other_step)):
+            with pytest.raises(ForbiddenError):
+                await cluster.commit(change, caller=caller)
+    with pytest.raises(InvalidError, match=r"spec\.wheel"):
+        await cluster.commit(update(other_wheel))
+
+
+@virtual
+async def test_no_upgrade_is_stored_while_a_server_could_take_it_for_a_reboot(monkeypatch):
+    cluster, _ = await cluster_with()
+    monkeypatch.setattr(cluster.store, "cluster_level", lambda: UPGRADE_LEVEL - 1)
+    with pytest.raises(RefusedError, match="until every server has been started with this version"):
+        await cluster.commit(create(upgrade_order()))
 
 
 @virtual

@@ -74,3 +74,19 @@ async def test_a_lease_may_be_a_little_ahead_but_is_ignored_if_it_ends_much_late
     assert (await MaintenanceLock.read(client)).refusal("reboot") == ""
     async with upgrade_lease(client, "m2", name):
         assert (await client.get(coordination_pb2.Lease, name, NAMESPACE)).spec.holder_identity == "m2"
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+@virtual
+async def test_an_upgrade_learns_that_it_has_lost_the_lease(is_deleted):
+    client = new_client(FakeApi())
+    async with upgrade_lease(client, "m1") as require_lock:
+        await require_lock()
+        if is_deleted:
+            await client.delete(coordination_pb2.Lease, UPGRADE, NAMESPACE)
+        else:
+            await client.update(held_upgrade_lease("m2", client))
+        await asyncio.sleep(20)
+        with pytest.raises(RefusedError, match="has lost the maintenance lock"):
+            await require_lock()
+    assert (await MaintenanceLock.read(client)).lease.spec.holder_identity == ("" if is_deleted else "m2")

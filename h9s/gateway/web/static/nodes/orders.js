@@ -1,4 +1,5 @@
 // Reboots and drills. The page writes a Maintenance, which the cluster carries out, and shows its status.
+// It also shows and stops the upgrades that `h9s upgrade --all` has started.
 
 import { may } from "../cluster/permissions.js";
 import { apiPath } from "../cluster/resources.js";
@@ -26,6 +27,8 @@ const DURATIONS = [
   ["180", "3 minutes"],
   ["300", "5 minutes"],
 ];
+/** The label of the machines that are done, by the action. A drill has only one machine. */
+const DONE = { Reboot: "Rebooted", Upgrade: "Upgraded" };
 
 /** Only a user with all rights may write a Maintenance. */
 const mayOrder = () => !cluster.isPast && may("*", { group: "*", plural: "*" });
@@ -109,10 +112,11 @@ const changedAt = ({ metadata, status: state }) => Date.parse(state?.since ?? me
 function askToCancel({ metadata: { name }, spec }) {
   const what = spec.action.toLowerCase();
   const patch = { type: "application/merge-patch+json", body: { spec: { cancelled: true } } };
+  const away = spec.action === "Upgrade" ? "restarting with the new version" : "rebooting or cut off";
   confirmAction({
     title: `Stop the ${what}?`,
     label: `Stop the ${what}`,
-    body: () => h("p", null, "A machine that is rebooting or cut off comes back first. No other machine is touched."),
+    body: () => h("p", null, `A machine that is ${away} comes back first. No other machine is touched.`),
     action: () =>
       request(apiPath(ORDERS, "", name), { method: "PATCH", ...patch, query: { fieldManager: FIELD_MANAGER } }),
   });
@@ -143,7 +147,7 @@ const RESULT_COLUMNS = [
 
 function orderCard(each) {
   const { metadata, spec, status: { done = [], remaining = [], predictions = [], results = [] } = {} } = each;
-  const [state, isReboot] = [stateOf(each), spec.action === "Reboot"];
+  const [state, doneLabel] = [stateOf(each), DONE[spec.action]];
   const stop = spec.cancelled ? "Stopping" : mayOrder() && button("Stop", { onclick: () => askToCancel(each) });
   const aside = isActive(each) ? stop : h("span", { class: "muted" }, age(changedAt(each), " ago"));
   const expected = (it) => it.machine === remaining[0] && it.severity !== "Notice";
@@ -157,10 +161,11 @@ function orderCard(each) {
         "div",
         { class: "maintenance-plan" },
         h("div", { role: "status" }, status(state), h("p", null, withCode(state.message ?? ""))),
-        isReboot &&
+        doneLabel &&
           done.length + remaining.length > 0 &&
           facts([
-            ["Rebooted", names(done)],
+            ["Wheel", spec.wheel && text(spec.wheel.file)],
+            [doneLabel, names(done)],
             [isActive(each) ? "Remaining" : "Not finished", names(remaining)],
           ]),
         isActive(each) && predictions.filter(expected).map((it) => notice(levelOf(it), "Expected: ", text(it.message))),
@@ -193,7 +198,7 @@ export function orderCards(signal) {
         h(
           "details",
           { class: "maintenance-earlier" },
-          h("summary", null, `Earlier reboots and drills (${earlier.length})`),
+          h("summary", null, `Earlier reboots, drills and upgrades (${earlier.length})`),
           h("div", { class: "stack" }, earlier.map(orderCard)),
         ),
     };
