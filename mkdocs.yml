@@ -123,6 +123,7 @@ nav:
       - operating/monitoring.md
       - operating/notifications.md
       - operating/machine-failure.md
+      - operating/bad-networks.md
       - operating/hangs.md
       - operating/reboots.md
       - operating/drills.md

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import Condition
 from h9s.api.cluster import components
 from h9s.api.network import paths
-from h9s.diagnosis.verdict import Verdict, condition
+from h9s.diagnosis.verdict import Subject, Verdict, condition
 
 _LABELS = {paths.PACKET_LOSS: "Packet loss", paths.LARGE_PACKETS_LOST: "Wrong MTU", paths.DEAF: "Deaf"}
 
@@ -40,3 +42,15 @@ def of_lost_paths(node: Node) -> Verdict | None:
     if ready.reason in (components.NODE_SILENT, components.HOWBELET_UNRESPONSIVE):
         return verdict._replace(cause=f"its heartbeats do not arrive, and before that: {verdict.cause}")
     return None
+
+
+def unexplained_servers(
+    servers: Sequence[tuple[Subject, Verdict]], others: Sequence[tuple[Subject, Verdict]]
+) -> list[tuple[Subject, Verdict]]:
+    """Return the verdicts on servers, without the warnings about those whose node is lost for its paths. Such
+    a server does not answer, but it is neither off nor hung."""
+    lost = set()
+    for subject, verdict in others:
+        if subject.kind == "Node" and verdict.level == "error" and verdict.label in _LABELS.values():
+            lost.add(subject.name)
+    return [(subject, each) for subject, each in servers if subject.name not in lost or each.level == "error"]

@@ -7,7 +7,9 @@ import pytest
 from h9s._pb.core_pb2 import Node
 from h9s.api.network.paths import PATHS_IMPAIRED
 from h9s.diagnosis.alerts import problem_of
+from h9s.diagnosis.network_paths import unexplained_servers
 from h9s.diagnosis.nodes import of_node
+from h9s.diagnosis.verdict import Subject, Verdict
 from tests.unit.diagnosis.objects import snapshot_of
 
 
@@ -31,3 +33,12 @@ def test_the_fault_is_named_and_a_drain_is_advised(ready, reason, level, label, 
         assert "what was measured" in verdict.cause
         assert advice in verdict.next_step
         assert "`howbectl drain n1`" in verdict.next_step
+
+
+def test_a_server_is_not_called_off_when_its_paths_explain_its_silence():
+    servers = [(Subject("Server", "", name), Verdict("warning", "No answer")) for name in ("n1", "n2")]
+    nodes = [
+        (Subject("Node", "", "n1"), Verdict("error", "Wrong MTU")),
+        (Subject("Node", "", "n2"), Verdict("error", "Not ready")),
+    ]
+    assert unexplained_servers(servers, nodes) == servers[1:]
