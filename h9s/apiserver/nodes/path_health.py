@@ -130,7 +130,7 @@ class PathHealth:
             if name in self._stored:
                 self._note(name, finding, now)
         for name, trouble in list(self._troubles.items()):
-            if now - trouble.seen_at >= paths.RECOVERY_SECONDS:
+            if now - trouble.seen_at >= paths.RECOVERY_SECONDS or self._is_not_deaf(name, trouble):
                 del self._troubles[name]
             elif not self._is_unfit(name, trouble, reports):
                 trouble.unfit_since = None
@@ -187,6 +187,12 @@ class PathHealth:
             trouble.finding_since = now
         if now - trouble.finding_since >= _SETTLE_SECONDS:
             _tell(trouble)
+
+    def _is_not_deaf(self, name: str, trouble: _Trouble) -> bool:
+        """Return whether a node seems deaf although it is ready, and so hears the servers. Then only the
+        packets of pods are blocked, which its condition PodNetworkReady explains better."""
+        seems_deaf = trouble.finding is not None and trouble.finding.reason == paths.DEAF
+        return seems_deaf and self._stored[name].is_ready
 
     def _is_unfit(self, name: str, trouble: _Trouble, reports: path_faults.Reports) -> bool:
         if trouble.finding is None or not trouble.finding.is_to_blame:

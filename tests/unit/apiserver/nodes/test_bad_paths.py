@@ -208,6 +208,16 @@ async def test_the_last_node_that_takes_pods_stays(made):
 @machines(3)
 async def test_a_deaf_node_is_named_and_lost_by_its_silence(made):
     made.silent = {"n1"}
-    await made.run(10, DEAF, at={"n1"})
+    await made.run(14, DEAF, at={"n1"})
     assert made.reasons("Ready") == {"n1": "NodeStatusUnknown"}
     assert made.reasons(PATHS_IMPAIRED) == {"n1": "Deaf"}
+    made.silent = set()
+    await made.run(6)
+    assert made.reasons("Ready") == made.reasons(PATHS_IMPAIRED) == {}
+
+
+@machines(3)
+async def test_a_node_that_hears_the_servers_is_not_called_deaf(made):
+    made.mute = {"n1"}
+    await made.run(30, DEAF, at={"n1"})
+    assert made.reasons("Ready") == made.reasons(PATHS_IMPAIRED) == {}
