@@ -124,6 +124,7 @@ def test_a_node_writes_only_events_of_others_and_reads_no_credentials():
         "Heartbeat",
         "HeartbeatStream",
         "Report",
+        "ReportPaths",
         "AwaitWithdrawal",
         "Plan",
         "IssueMetricsCertificate",

@@ -14,7 +14,16 @@ import pytest
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.kubelet.replication import decide, drbd, reports, turns, upkeep
-from h9s.kubelet.replication.observed import Attachment, Commit, Device, Files, Observed, Step, endpoints_of
+from h9s.kubelet.replication.observed import (
+    Attachment,
+    Commit,
+    Device,
+    Files,
+    Observed,
+    Paths,
+    Step,
+    endpoints_of,
+)
 from h9s.kubelet.replication.strain import Strain
 from h9s.kubelet.replication.worker import VolumeWorker
 
@@ -195,7 +204,9 @@ def test_growth_that_keeps_failing_lets_the_resync_end():
     worker.full_at_bytes, steps = record.status.size_bytes, list[Step]()
     for clock.now in range(100):
         devices = {record.spec.port: device}
-        worker.observe(record, devices, is_listed=True, is_leaving=False, must_wait=False, slowdown=0)
+        worker.observe(
+            record, devices, is_listed=True, is_leaving=False, must_wait=False, slowdown=0, paths=Paths()
+        )
         action = worker.next_action([])
         if isinstance(action, Commit):
             (record,) = action.records
