@@ -45,3 +45,9 @@ def has_bad_network(node: Node | None) -> bool:
     """Return whether the node counts as lost because of its paths."""
     ready = None if node is None else conditions.get(node.status.conditions, READY)
     return ready is not None and ready.reason == BAD_NETWORK
+
+
+def is_behind_bad_paths(node: Node) -> bool:
+    """Return whether the node is not ready and has bad paths. It may then be unable to report anything."""
+    found = node.status.conditions
+    return conditions.is_true(found, PATHS_IMPAIRED) and not conditions.is_true(found, READY)

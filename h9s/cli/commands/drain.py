@@ -11,6 +11,7 @@ import click
 from h9s._pb import core_pb2
 from h9s.api.kinds import kind_of
 from h9s.api.labels import Selector
+from h9s.api.network.paths import is_behind_bad_paths
 from h9s.cli.completion import complete_nodes
 from h9s.cli.errors import print_warning
 from h9s.cli.options import (
@@ -202,7 +203,8 @@ async def _drain(
         click.echo(f"pod/{pod.metadata.name} stays for now: {message}; {again}", err=True)
 
     if not first.is_drained:
-        await evict_pods(client, first.leaving, draining, on_evicted=evicted, on_delayed=refused)
+        waits = not is_behind_bad_paths(state.node)
+        await evict_pods(client, first.leaving, draining, on_evicted=evicted, on_delayed=refused, waits=waits)
         last = await _switch_over(client, name, draining)
         for warning in last.warnings:
             if warning not in first.warnings:
@@ -234,9 +236,10 @@ async def evict_pods(
     *,
     on_evicted: Callable[[core_pb2.Pod], None],
     on_delayed: Callable[[core_pb2.Pod, str], None],
+    waits: bool = True,
 ) -> None:
-    """Evict pods and wait until they are gone. Raises CommandError after the timeout, and, once the other
-    pods are gone, if the cluster refuses to evict some of them."""
+    """Evict pods and, with `waits`, wait until they are gone. Raises CommandError after the timeout, and,
+    once the other pods are gone, if the cluster refuses to evict some of them."""
     failures: dict[str, str] = {}
 
     async def remove(pod: core_pb2.Pod) -> None:
@@ -248,7 +251,7 @@ async def evict_pods(
             failures[f"{pod.metadata.namespace}/{pod.metadata.name}"] = error.message
             return
         on_evicted(pod)
-        if not draining.dry_run:
+        if waits and not draining.dry_run:
             # 0 means no limit. `waiting_for` below limits the time for all pods together.
             await wait_until_deleted(client, [pod], timeout=0)
             remaining.remove(pod.metadata.name)

@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api.network.paths import is_behind_bad_paths
 from h9s.api.nodes.drain_guards import is_drain_guard
 from h9s.api.volumes import storage
 from h9s.api.volumes.last_copies import claims_of, kept_on, last_on
@@ -87,8 +88,13 @@ def decide_drain(state: DrainState, uids: Collection[str], options: DrainOptions
         return DrainStep(refusal=_last_copy_refusal(name, copies, options), may_pass=True)
 
     warnings = [copies.warning, *chosen.warnings] if copies.warning else list(chosen.warnings)
-    if chosen.pods_to_evict:
-        return DrainStep(leaving=chosen.pods_to_evict, warnings=warnings)
+    leaving = chosen.pods_to_evict
+    if leaving and is_behind_bad_paths(state.node):
+        # A drain is the advice for such a node, so it must end although the node reports nothing.
+        warnings.append(f"the network of {name} is bad, so the drain does not wait for its pods to stop")
+        leaving = tuple(pod for pod in leaving if not pod.metadata.HasField("deletion_timestamp"))
+    if leaving:
+        return DrainStep(leaving=leaving, warnings=warnings)
     for records, fate in ((copies.spared, "have one copy"), (copies.last, "cannot be used")):
         if records:
             warnings.append(f"while {name} is off, these claims {fate}: {claims_of(records)}")

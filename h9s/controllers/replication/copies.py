@@ -22,7 +22,7 @@ from h9s.api.network.paths import has_bad_network
 from h9s.api.volumes import blackouts, replication
 from h9s.api.volumes import replication_records as records
 from h9s.api.volumes.replication import CLOSED, CLOSING, CURRENT, NEW, OPEN, copy_on, peer_of
-from h9s.controllers.replication import placement
+from h9s.controllers.replication import failover, placement
 from h9s.controllers.replication.observed import Member, ObservedVolume, is_broken
 
 #: How long to wait before a broken copy is replaced. Without a pause, a bad disk would be filled again and
@@ -262,8 +262,9 @@ def _is_peer_better(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeC
     """Return whether a peer that could serve is the better primary. The most urgent reason decides."""
     # 1. The primary cannot serve. One with a bad network still serves better than a peer without pods.
     if has_bad_network(observed.nodes.get(primary.node_name)) and not is_broken(primary):
-        is_cordoned = observed.nodes[peer.node_name].spec.unschedulable
-        return placement.suits_pods(observed, peer.node_name) and not is_cordoned
+        if observed.nodes[peer.node_name].spec.unschedulable:
+            return False
+        return not failover.obstacle(observed, peer.node_name)
     if is_broken(primary) or not observed.is_ready(primary.node_name):
         return True
     # 2. The volume follows its pods, and never leaves one behind for a lesser reason.

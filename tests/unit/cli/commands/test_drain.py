@@ -221,3 +221,22 @@ def test_a_cluster_without_plans_is_drained_with_a_warning(cluster, howbectl):
     cluster.plan = None
     assert "the effects of the drain could not be predicted" in howbectl("drain n1").stderr
     assert is_cordoned(cluster)
+
+
+def test_the_drain_of_a_node_that_is_lost_for_its_paths_ends_without_a_word_from_it(
+    cluster, howbectl, monkeypatch
+):
+    async def wait_for_ever(*_, **__):
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr("h9s.cli.commands.drain.wait_until_deleted", wait_for_ever)
+    sick = core_pb2.Node(metadata={"name": "n1"})
+    sick.status.conditions.add(type="Ready", status="False", reason="BadNetwork")
+    sick.status.conditions.add(type="NetworkPathsImpaired", status="True", reason="LargePacketsLost")
+    replaced = owned("replaced")
+    replaced.metadata.deletion_timestamp.seconds = 1
+    for each in (sick, replaced, owned("a")):
+        cluster.put(each)
+    result = howbectl(f"drain n1 --timeout {scaled(10)}s")
+    assert result.lines == ["node/n1 cordoned", "pod/a evicted", "node/n1 drained"]
+    assert "does not wait for its pods to stop" in result.stderr

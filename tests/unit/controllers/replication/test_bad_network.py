@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from h9s.api import conditions
 from h9s.api.cluster.components import BAD_NETWORK
 from h9s.controllers.replication import copies
@@ -14,14 +16,17 @@ from tests.builders.pods import pod
 from tests.builders.replicated_volumes import connected_record
 
 
-def decided(**peer_spec):
+def decided(memory="1Gi", **peer_spec):
     """Return the successor that the controller names, and what it then says about the volume."""
     sick = node("n1", ready="False")
     ready = conditions.get(sick.status.conditions, "Ready")
     assert ready is not None
     ready.reason = BAD_NETWORK
-    nodes = {"n1": sick, "n2": node("n2", ready="True", spec=peer_spec)}
-    observed = ObservedVolume(connected_record(), nodes, (pod("db", node="n1"),))
+    nodes = {"n1": sick, "n2": node("n2", ready="True", allocatable={"memory": "2Gi"}, spec=peer_spec)}
+    user = pod("db", node="n1")
+    user.metadata.owner_references.add(kind="StatefulSet", name="db", uid="db", controller=True)
+    user.spec.containers[0].resources.requests["memory"] = memory
+    observed = ObservedVolume(connected_record(), nodes, (user,))
     record = copies.next_record(observed)
     return record.status.successor, summary(replace(observed, record=record))
 
@@ -32,7 +37,8 @@ def test_the_peer_is_to_take_over_and_the_volume_is_not_called_replicated():
     assert said.message == "n2 is about to take over from n1"
 
 
-def test_the_volume_stays_if_its_pods_could_not_run_on_the_peer():
-    successor, said = decided(unschedulable=True)
+@pytest.mark.parametrize("obstacle", [{"unschedulable": True}, {"memory": "3Gi"}])
+def test_the_volume_stays_if_its_pods_could_not_run_on_the_peer(obstacle):
+    successor, said = decided(**obstacle)
     assert (successor, said.phase) == ("", "Degraded")
     assert "the network of n1 is bad" in said.message
