@@ -30,15 +30,22 @@ logger = logging.getLogger(__name__)
 _INTERVAL = 1.0
 
 
-def clock_trouble(now: float, *, certificate: CertificateInfo, members: Iterable[Replica]) -> str:
+def clock_trouble(
+    now: float, *, certificate: CertificateInfo, members: Iterable[Replica], leader_id: str
+) -> str:
     """Return what shows that this replica's clock is wrong, or "". `members` are those of its own status.
+    `leader_id` is the leader that it follows, or "".
 
     The certificate alone would not show a clock that is ahead, because the replica renews it by that clock.
     """
     if not certificate.not_before <= now < certificate.not_after:
         return "its certificate is not valid by its own clock"
     voters = [member for member in members if member.voter]
-    differing = [voter for voter in voters if abs(voter.clock_ahead_ms) > MAX_CLOCK_DIFFERENCE * 1000]
+    differing = [voter.id for voter in voters if abs(voter.clock_ahead_ms) > MAX_CLOCK_DIFFERENCE * 1000]
+    # A follower knows the clocks of other followers only from the last election, and all clocks may have been
+    # set since. So it is enough for it to agree with the leader.
+    if leader_id and leader_id not in differing:
+        return ""
     return "its clock differs from those of most servers" if 2 * len(differing) > len(voters) else ""
 
 
@@ -90,7 +97,11 @@ class Fitness:
         if node is not None and components.is_lost(node):
             return "its node is lost"
         certificate = _read_certificate(self._identity.current.credential.certificate)
-        return clock_trouble(self._clock.wall(), certificate=certificate, members=self._store.members())
+        leadership = self._store.leadership()
+        followed = "" if leadership.role == "leader" else leadership.leader_id
+        return clock_trouble(
+            self._clock.wall(), certificate=certificate, members=self._store.members(), leader_id=followed
+        )
 
 
 @bounded_cache(8)

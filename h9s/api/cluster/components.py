@@ -60,8 +60,11 @@ CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 
 
 def is_lost(node: Node) -> bool:
-    """Return whether the node's machine is dead or cannot do its work, so that others take over its roles. A
-    node is not lost if only its howbelet or its container runtime is down."""
+    """Return whether the node's machine is dead or cannot do its work, so that others take over its roles.
+
+    That includes a howbelet that hangs or starves for so long that its pods are replaced. A node is not lost
+    if its howbelet or its container runtime is merely stopped.
+    """
     ready = conditions.get(node.status.conditions, READY)
     return ready is not None and ready.reason in (NODE_SILENT, HOWBELET_UNRESPONSIVE, BAD_NETWORK)
 

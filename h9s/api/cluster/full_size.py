@@ -7,5 +7,6 @@ loses the role as if it were dead, and cannot get it back until the port is mend
 
 from __future__ import annotations
 
-#: This is more than fits into an Ethernet frame, so TCP sends at least one packet of full size.
+#: This is more than fits into an ordinary Ethernet frame, so it finds every path whose MTU is wrongly 1,500
+#: bytes or less. A path that drops only larger jumbo frames is found by the measurements between nodes.
 PADDING = bytes(2048)
