@@ -87,7 +87,7 @@ class Shop:
 
     def howbectl(self, line: str) -> str:
         """Run howbectl in the stack's namespace; return its output, with its warnings."""
-        return self.cluster.shell(CLIENT, f"howbectl -n {STACK} {line} 2>&1")
+        return self.cluster.shell(CLIENT, f"exec 2>&1; howbectl -n {STACK} {line}")
 
     def why(self) -> str:
         """Return what `howbectl why` says about the whole cluster, in one line."""

@@ -20,7 +20,7 @@ def await_words(ask: Callable[[], str], pattern: str) -> str:
     answers = [""]
 
     def matches() -> bool:
-        answers.append(ask())
+        answers.append(" ".join(ask().split()))
         for advice in _DESTRUCTIVE_ADVICE:
             assert advice not in answers[-1], answers[-1]
         return bool(re.search(pattern, answers[-1]))
@@ -32,9 +32,9 @@ def await_words(ask: Callable[[], str], pattern: str) -> str:
     return answers[-1]
 
 
-def follow_advice(shop: Shop, said: str, start: str, *, answer: str = "") -> str:
-    """Run the first advised command that begins so, as it stands; return its output."""
-    return shop.cluster.shell(CLIENT, f"{advised(said, start)} 2>&1", text=answer)
+def follow_advice(shop: Shop, said: str, start: str, options: str = "") -> str:
+    """Run the first advised command that begins so, with these options at its end; return its output."""
+    return shop.cluster.shell(CLIENT, f"{advised(said, start)} {options} 2>&1")
 
 
 def commit_for_a_while(shop: Shop) -> None:

@@ -37,7 +37,7 @@ def test_a_second_copy_that_drops_large_frames_is_left_behind_and_can_be_drained
 def test_heavy_loss_is_named_and_the_database_leaves(shop):
     with events.heavy_loss(shop) as harm:
         shop.await_service_without(harm.machine)
-        said = await_words(shop.why, f"{harm.machine}.* los[es]")
+        said = await_words(shop.why, f"{harm.machine}.*Packet loss")
         assert "firewall" not in shop.doctor(harm.places.third)
         follow_advice(shop, said, f"howbectl drain {harm.machine}")
         shop.await_answers()
@@ -47,7 +47,7 @@ def test_heavy_loss_is_named_and_the_database_leaves(shop):
 def test_a_deaf_machine_loses_the_database_and_does_not_blame_the_others(shop):
     with events.deafness(shop) as harm:
         shop.await_service_without(harm.machine)
-        await_words(lambda: shop.doctor(harm.machine), "(?i)this machine.*(hears|receives|cut off)")
+        await_words(lambda: shop.doctor(harm.machine), "this machine is cut off")
 
 
 @pytest.mark.parametrize("event", [events.slight_loss, events.delay])

@@ -19,6 +19,10 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
 CLUSTER = support.CLUSTER
 
 
+def is_resyncing(shop):
+    return any(copy.report.seconds_left for copy in shop.volume().status.copies)
+
+
 @pytest.mark.parametrize("event", [events.update, events.shutdown])
 def test_no_request_fails_when_pods_are_replaced_in_order(shop, event):
     with event(shop) as harm:
@@ -77,10 +81,10 @@ def test_the_database_waits_for_the_only_current_copy_during_a_resync(shop, faul
         shop.howbectl(
             f"exec deploy/db -- sh -c 'dd if=/dev/zero of={big} bs=1M count=60 conv=fsync; rm {big}'"
         )
-    shop.until("a resync", lambda: any(copy.report.seconds_left for copy in shop.volume().status.copies))
+    shop.until("a resync", lambda: is_resyncing(shop))
     with fault(cluster, places.primary):
-        await_words(lambda: shop.howbectl("why pvc/db"), places.primary)
-        assert shop.ready_pods("db") == [] or shop.volume().status.primary == places.primary
+        await_words(lambda: shop.howbectl("why pvc/db"), f"Unavailable.*{places.primary}")
+        assert shop.volume().status.primary == places.primary
         shop.howbectl(f"annotate storageclass replicated {replication.RESYNC_RATE}-")
     shop.await_whole()
     assert shop.places().primary == places.primary
@@ -88,6 +92,25 @@ def test_the_database_waits_for_the_only_current_copy_during_a_resync(shop, faul
 
 def test_after_a_blackout_why_names_the_command_that_brings_the_database_back(shop):
     with events.blackout(shop):
-        said = await_words(lambda: shop.cluster.shell("h1", "howbectl why 2>&1 || true"), "volume promote")
-        follow_advice(shop, " ".join(said.split()), "howbectl volume promote", answer="y\n")
+        # Until the servers are back, the command fails.
+        said = await_words(
+            lambda: shop.howbectl("why || true"), "volume promote.*refuse|refuse.*volume promote"
+        )
+        follow_advice(shop, said, "howbectl volume promote", "--yes")
         shop.await_answers()
+
+
+def test_a_move_warns_of_its_only_copy_and_outlives_a_power_cut(shop):
+    """This comes last, because the two volumes are on different machines afterwards."""
+    places = shop.gather()
+    assert "only one current copy" in shop.howbectl(f"volume move db --node {places.third} --dry-run")
+    shop.howbectl(f"annotate storageclass replicated {replication.RESYNC_RATE}=1Mi")
+    with ThreadPoolExecutor(1) as thread:
+        move = thread.submit(shop.howbectl, f"volume move db --node {places.third} --yes")
+        shop.until("a resync", lambda: is_resyncing(shop))
+        with faults.without_power(shop.cluster, places.primary):
+            await_words(lambda: shop.howbectl("why pvc/db"), f"Unavailable.*{places.primary}")
+            shop.howbectl(f"annotate storageclass replicated {replication.RESYNC_RATE}-")
+        move.result()
+    shop.await_whole()
+    assert shop.places().primary == places.third

@@ -25,7 +25,7 @@ def test_a_leader_with_a_wrong_clock_blocks_no_write_and_the_advice_is_to_set_th
 
 def test_memory_that_is_used_outside_pods_is_not_blamed_on_them(shop):
     with events.eaten_memory(shop) as harm:
-        await_words(shop.why, "outside")
+        await_words(shop.why, "used outside pods")
         await_words(lambda: shop.doctor(harm.machine), "hog")
         shop.await_answers()
 
