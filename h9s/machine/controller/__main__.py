@@ -146,7 +146,9 @@ async def _serve(
         )
         group.create_task(handover, name="shutdown")
         upgrade = UpgradeProcess(layout)
-        orders = OrderWatch(client, machine=identity.node_name, is_server=is_server, process=upgrade)
+        orders = OrderWatch(
+            client, machine=identity.node_name, is_server=is_server, process=upgrade, run=layout.run
+        )
         group.create_task(orders.run(), name="orders of 0.4.0")
         maintenances = Informer(client, Maintenance)
         participant = Participant(

@@ -17,6 +17,7 @@ from collections.abc import AsyncIterator, Iterable
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import asdict, dataclass, fields, replace
 from functools import partial
+from pathlib import Path
 from typing import NoReturn
 
 from h9s._pb.cluster_pb2 import ClusterStatusResponse
@@ -215,8 +216,12 @@ class OrderWatch:
     """The part of a machine's controller that starts to follow its orders. On a server, it also deletes an
     order whose command is gone."""
 
-    def __init__(self, client: Client, *, machine: str, is_server: bool, process: UpgradeProcess) -> None:
+    def __init__(
+        self, client: Client, *, machine: str, is_server: bool, process: UpgradeProcess, run: Path
+    ) -> None:
+        """Prepare the watch. `run` is the machine's folder in /run."""
         self._client, self._machine, self._is_server, self._process = client, machine, is_server, process
+        self._note = run / "upgrade-order"
         self._backoff = Backoff(DEFAULT_POLICY, client.rng)
         self._revision = 0
 
@@ -272,6 +277,8 @@ class OrderWatch:
         logger.info("this machine was told to upgrade to %s", order.file)
         await _send_answer(self._client, order, BEGUN)
         try:
+            # The order may be a rollback to 0.4.0, which would follow it once more without this note.
+            self._note.write_text(order.id, encoding="utf-8")
             self._process.start("follow-upgrade-order")
         except OSError as error:
             await _send_answer(self._client, order, FAILED, str(error))

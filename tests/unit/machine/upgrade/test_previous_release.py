@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import random
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -34,6 +35,11 @@ NAMES = ("m1", "m2", "m3")
 _seeds = itertools.count()
 
 
+@pytest.fixture(autouse=True)
+def _run_folder(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+
+
 def client_of(api):
     """Clients with the same seed would send the same request ids."""
     return new_client(api, seed=next(_seeds))
@@ -47,7 +53,7 @@ class Machine:
         self._api, self._upgraded, self._problem = api, upgraded, problem
         self._process: asyncio.Task[None] | None = None
         process: Any = self
-        watch = OrderWatch(client_of(api), machine=name, is_server=is_server, process=process)
+        watch = OrderWatch(client_of(api), machine=name, is_server=is_server, process=process, run=Path())
         self.controller = asyncio.create_task(watch.run())
 
     def is_running(self):
@@ -121,7 +127,7 @@ async def test_a_machine_that_does_not_begin_is_named():
 )
 @virtual
 async def test_only_an_order_without_an_answer_whose_command_lives_is_followed(
-    reserved_ago, is_answered, starts
+    tmp_path, reserved_ago, is_answered, starts
 ):
     client = client_of(api := FakeApi())
     await leave_order(client, reserved_ago=reserved_ago)
@@ -130,6 +136,8 @@ async def test_only_an_order_without_an_answer_whose_command_lives_is_followed(
     machine = Machine(api, "m1", [], is_server=False)
     await asyncio.sleep(300)
     assert machine.starts == starts
+    # 0.4.0 reads this file, if the order has brought that release back.
+    assert [each.read_text() for each in tmp_path.glob("upgrade-order")] == ["7"] * starts
 
 
 @virtual
