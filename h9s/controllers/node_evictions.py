@@ -57,6 +57,9 @@ EVICTION_SECONDS = 5.0
 STOPPED_SECONDS = 300.0
 #: How long critical pods stay on a machine that shuts down: its howbelet ends them after the others.
 _SHUTDOWN_SECONDS = 60.0
+#: For how long the moves off a machine that shuts down wait for its switchovers at most, and how often they
+#: look.
+_HEAD_START_SECONDS, _LOOK_SECONDS = 6.0, 0.5
 #: Key and value of a taint with effect NoExecute.
 TaintKey: TypeAlias = tuple[str, str]
 
@@ -101,6 +104,9 @@ class ObservedNode:
     told: frozenset[str] = frozenset()
     #: While the machine shuts down: the pods that serve until their replacements are ready.
     serving: frozenset[str] = frozenset()
+    #: While the machine shuts down: whether a pod waits for a replicated volume from it, or is starting with
+    #: one.
+    is_switching_over: bool = False
 
     @property
     def is_lost(self) -> bool:
@@ -168,17 +174,20 @@ def decide(observed: ObservedNode) -> Decision:
     if is_ready(node) and not node.spec.taints and not observed.given_up_since:
         return NOTHING_TO_DO
 
+    waits: list[float] = []
+
     # Stop the traffic first. That is due at once, is easily undone, and also concerns the pods that stay.
     if observed.is_lost:
         unmarked = [pod for pod in observed.pods if _needs_mark(observed, pod)]
         if unmarked:
             return _mark_not_ready(observed, node, first_batch(unmarked))
-        if moves := _start_moves(observed):
+        if _must_moves_wait(observed):
+            waits.append(_LOOK_SECONDS)
+        elif moves := _start_moves(observed):
             return Decision((operations.unchanged(node), *moves), requeue_after=0.0)
 
     # Evict the pods whose time is up, or else come back when that of the next one is.
     due: list[tuple[_Eviction, core_pb2.Pod]] = []
-    waits: list[float] = []
     for pod in observed.pods:
         eviction = _earliest_eviction(observed, node, pod)
         if eviction is None:
@@ -379,6 +388,12 @@ def _mark_not_ready(observed: ObservedNode, node: core_pb2.Node, members: Sequen
         _with_condition(pod, "Ready", "False", _NODE_NOT_READY, message, observed.time) for pod in members
     )
     return Decision((guard, *marks), requeue_after=0.0)
+
+
+def _must_moves_wait(observed: ObservedNode) -> bool:
+    """Return whether the pods that keep serving leave the processors to those that are down meanwhile."""
+    assert observed.not_ready_since is not None
+    return observed.is_switching_over and observed.now < observed.not_ready_since + _HEAD_START_SECONDS
 
 
 def _start_moves(observed: ObservedNode) -> list[api_pb2.Operation]:

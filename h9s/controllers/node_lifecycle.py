@@ -106,6 +106,7 @@ class NodeLifecycleController(Controller[str]):
         staying = self._staying(key, members) if is_troubled else frozenset()
         if staying:
             self._with_staying_pods.add(key)
+        serving = self._serving(members) - staying if shutdowns.is_shutting_down(node) else frozenset()
         decision = decide(
             ObservedNode(
                 name=key,
@@ -130,7 +131,8 @@ class NodeLifecycleController(Controller[str]):
                 given_up_since=self._given_up_since.get(key, {}),
                 staying=staying,
                 told=frozenset(self._told.get(key, ())),
-                serving=self._serving(members) - staying if shutdowns.is_shutting_down(node) else frozenset(),
+                serving=serving,
+                is_switching_over=bool(serving) and (bool(with_primary) or self._awaits_volume_of(key)),
             )
         )
         if announcement is None:
@@ -144,6 +146,15 @@ class NodeLifecycleController(Controller[str]):
             for pod in members
             if shutdowns.may_serve_until_replaced(pod) and not self._cluster.has_strategy_recreate(pod)
         )
+
+    def _awaits_volume_of(self, node: str) -> bool:
+        """Return whether a pod has yet to start with a replicated volume that has a copy on this node."""
+        for pod in self._cluster.pods.items():
+            if pod.status.phase != pods.PENDING or not pod.spec.node_name or not pods.is_active(pod):
+                continue
+            if any(replication.copy_on(record, node) for record in self._cluster.records_of(pod)):
+                return True
+        return False
 
     def _staying(self, node: str, members: Iterable[core_pb2.Pod]) -> frozenset[str]:
         """Return the uids of the active pods that no other node could run.

@@ -20,6 +20,7 @@ from h9s.client import operations
 from h9s.compose.conversion.placement import on_machine_of
 from tests.sim.restores.machines import Machines
 from tests.sim.workloads import made, running, workload
+from tests.unit.client.virtual import until
 
 Way = Callable[[SimCluster, Pod], Awaitable[object]]
 
@@ -97,3 +98,29 @@ def test_a_claim_that_no_container_mounts_would_not_hold_the_replacement_back() 
 def test_a_cordon_alone_would_not_keep_the_replacement_off_the_machine() -> None:
     assert not has_sandbox_early(writer(is_kept_apart=False), drain)
     assert has_sandbox_early(writer(is_kept_apart=False), shut_down)
+
+
+@pytest.mark.parametrize(("stop_seconds", "waits"), [(2.0, True), (12.0, False)])
+def test_pods_that_keep_serving_give_a_database_a_head_start(stop_seconds: float, waits: bool) -> None:
+    def is_web_replaced(cluster: SimCluster) -> bool:
+        return sum(pod.metadata.labels["app"] == "web" for pod in cluster.objects(Pod)) > 1
+
+    async def story(cluster: SimCluster) -> None:
+        await cluster.rest(3)
+        await cluster.create(writer())
+        await cluster.rest(6)
+        (old,) = cluster.objects(Pod)
+        preference = [{"weight": 100, "podAffinityTerm": on_machine_of({"app": "db"})}]
+        affinity = {"podAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preference}}
+        await cluster.create([workload("web", 1, affinity=affinity)])
+        await cluster.rest(6)
+        assert {pod.spec.node_name for pod in cluster.objects(Pod)} == {old.spec.node_name}
+        cluster.runtimes[old.spec.node_name].stop_seconds = (stop_seconds, stop_seconds)
+        shutdown = asyncio.create_task(cluster.shut_down(old.spec.node_name))
+        await until(lambda: is_web_replaced(cluster), seconds=7)
+        (uid,) = running(cluster)
+        assert (uid != old.metadata.uid) == waits
+        await shutdown
+
+    with pytest.MonkeyPatch.context() as patch:
+        simulate(story, [NodeSpec("n1"), NodeSpec("n2")], new_cluster=partial(Machines, patch))
