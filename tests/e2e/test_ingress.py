@@ -99,6 +99,31 @@ async def test_a_rolling_update_and_scaling_fail_no_request(tmp_path: Path):
         assert "web:80" in await howbectl.ok("describe", "ingress", "more")
 
 
+async def test_replacing_the_only_pod_fails_no_request(tmp_path: Path):
+    async with temporary_cluster(tmp_path / "state", workers=1, ingress=True) as running:
+        howbectl = Howbectl(running.cluster)
+        port, _ = running.cluster.layout.ingress_ports
+        alone = WEB.replace("replicas: 3", "replicas: 1\n  strategy: { type: Recreate }")
+        await howbectl.ok("apply", "-f", "-", stdin=alone)
+
+        async def other_status_than(expected: int) -> str:
+            status, body = await get(port, HOST)
+            return "" if status == expected else f"{status} {body}"
+
+        await until(lambda: other_status_than(200), "an answer through the ingress")
+        async with constant_load(port, HOST, clients=2) as (failures, answers):
+            await answers.renew()
+            for command in ("rollout restart deployment/web", "delete pod -l app=web"):
+                await howbectl.ok(*command.split())
+                await howbectl.rolled_out("deployment/web")
+                await answers.renew()
+        assert failures == []
+        assert len(set(answers)) == 3
+        await howbectl.ok("scale", "deployment/web", "--replicas=0")
+        await until(lambda: other_status_than(503), "an error from the stopped service")
+        assert "-waiting-" not in await howbectl.ok("get", "endpointslices")
+
+
 async def test_a_killed_ingress_is_started_again_and_leads_to_the_pods_that_there_are(tmp_path: Path):
     async with temporary_cluster(tmp_path / "state", workers=1, ingress=True) as running:
         cluster, howbectl = running.cluster, Howbectl(running.cluster)

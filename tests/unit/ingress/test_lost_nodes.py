@@ -12,7 +12,7 @@ from h9s.ingress.lost_nodes import LostNodes
 from tests.waiting import until
 
 
-def node(number, reason):
+def node_with_reason(number, reason):
     made = Node()
     made.metadata.name, made.spec.pod_cidr = f"n{number}", f"10.244.{number}.0/24"
     made.status.conditions.add(type=components.READY, reason=reason)
@@ -40,9 +40,9 @@ async def test_connections_are_aborted_only_to_another_node_that_cannot_be_reach
     ]
     lost = LostNodes("n0", describe_requests, abort)
     for number, (before, after) in enumerate(changes):
-        lost.node_changed(node(number, before), node(number, after))
+        lost.node_changed(node_with_reason(number, before), node_with_reason(number, after))
     # The first of the lost nodes is back.
-    lost.node_changed(node(4, silent), node(4, ready))
+    lost.node_changed(node_with_reason(4, silent), node_with_reason(4, ready))
     task = asyncio.create_task(lost.run())
     await until(lambda: len(aborted) >= 2)
     await cancel_and_wait(task)
