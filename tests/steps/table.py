@@ -431,6 +431,12 @@ SLOW_AREAS = (
         (_spread("sim/restores/test_interruptions.py"),),
     ),
     Step("patroni", "Patroni and PostgreSQL through a partition", (Tests("lab/test_patroni.py"),), _DOCKER),
+    Step(
+        "one-copy-left",
+        "a promotion after a blackout, and a move to a third machine",
+        (_volumes("one_copy_left"),),
+        _GUESTS,
+    ),
     Step("volume-many", "a dozen volumes at once", (_volumes("many"),), _GUESTS),
     Step("volume-chaos", "PostgreSQL under twenty faults in a row", (_volumes("random_faults"),), _GUESTS),
     Step("hangs", "each process of installed machines hangs in turn", (_machines("hangs"),), _HOSTS),
