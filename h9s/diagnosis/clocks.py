@@ -5,9 +5,11 @@ Such a server may reject all certificates, so it looks dead to clients, and yet 
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable
+
 from h9s._pb.cluster_pb2 import ClusterStatusResponse
 from h9s.clock import MAX_CLOCK_DIFFERENCE
-from h9s.diagnosis.verdict import Verdict
+from h9s.diagnosis.verdict import Subject, Verdict
 
 WRONG_CLOCK = "Wrong clock"
 SET_THE_CLOCK = "`timedatectl set-ntp true`, or `date --set` if no time server can be reached"
@@ -39,6 +41,14 @@ def of_wrong_clock(name: str, ahead: float) -> Verdict:
         f"its clock is {offset_words(ahead)} that of the other servers, so it may reject their certificates",
         f"set the clock on {name} ({SET_THE_CLOCK}); if it is right, set that of the others",
     )
+
+
+def without_nodes_of(
+    servers: Collection[str], verdicts: Iterable[tuple[Subject, Verdict]]
+) -> list[tuple[Subject, Verdict]]:
+    """Leave out the verdicts on the nodes of these servers, whose clocks are wrong. Their components cannot
+    connect, and would seem to hang."""
+    return [each for each in verdicts if each[0].kind != "Node" or each[0].name not in servers]
 
 
 def offset_words(ahead: float) -> str:

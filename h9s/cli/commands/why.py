@@ -20,6 +20,7 @@ from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_argu
 from h9s.cli.resources.read import Query, check_query, read_arguments
 from h9s.cli.session import Session
 from h9s.cli.silent_components import silent_components
+from h9s.diagnosis.clocks import WRONG_CLOCK, without_nodes_of
 from h9s.diagnosis.network_paths import unexplained_servers
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.verdict import Subject, Verdict, diagnosis_document, subject_of
@@ -168,6 +169,8 @@ async def _everything(client: Client, session: Session, all_namespaces: bool) ->
             await client.get(Namespace, namespace)
     if left_out := reader.left_out(namespace):
         print_warning(left_out)
+    wrong_clocks = [subject.name for subject, verdict in servers if verdict.label == WRONG_CLOCK]
+    verdicts = without_nodes_of(wrong_clocks, verdicts)
     return unexplained_servers(servers, verdicts) + verdicts
 
 

@@ -12,6 +12,7 @@ from h9s._pb.maintenance_pb2 import Maintenance
 from h9s._pb.volumes_pb2 import PersistentVolume
 from h9s.api.machines import maintenance
 from h9s.client.client import Client
+from h9s.diagnosis.clocks import without_nodes_of
 from h9s.diagnosis.maintenance import of_maintenance
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.rules import listed_objects, surveyed
@@ -27,15 +28,18 @@ _CHECKS = {"PersistentVolumeClaim": "volumes", "BackupTarget": "backups"}
 _MOST_FINDINGS = 10
 
 
-async def object_checks(client: Client, nodes: Sequence[Node], *, is_server: bool) -> list[Check]:
+async def object_checks(
+    client: Client, nodes: Sequence[Node], *, is_server: bool, wrong_clocks: Sequence[str] = ()
+) -> list[Check]:
     """Return the checks of the cluster's objects. A worker's credentials do not show the whole cluster, so it
-    checks only volumes. Raises H9sError."""
+    checks only volumes. `wrong_clocks` are the servers that were reported for that. Raises H9sError."""
     reader = Reader(client)
     # The rule lists the objects to judge, in all namespaces (""). `surveyed` gives those that `howbectl why`
     # judges when it gets no arguments.
     rule = surveyed if is_server else partial(listed_objects, kinds=["PersistentVolumeClaim"])
     by_check: defaultdict[str, list[Verdict]] = defaultdict(list)
-    for subject, verdict in await reader.unwell_of(await reader.ask(rule, "")):
+    unwell = await reader.unwell_of(await reader.ask(rule, ""))
+    for subject, verdict in without_nodes_of(wrong_clocks, unwell):
         by_check[_CHECKS.get(subject.kind, "cluster")].append(elsewhere(subject, verdict))
     for findings in by_check.values():
         if rest := findings[_MOST_FINDINGS:]:

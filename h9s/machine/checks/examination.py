@@ -18,6 +18,7 @@ from h9s.client.cluster.cluster_settings import read_cluster_settings, read_mach
 from h9s.client.retry import RetryPolicy
 from h9s.clock import Clock
 from h9s.config import ClientConfig
+from h9s.diagnosis.clocks import wrong_clocks
 from h9s.diagnosis.verdict import Verdict, fault
 from h9s.errors import H9sError
 from h9s.local_cluster.layout import default_state_dir
@@ -295,12 +296,13 @@ async def _cluster(files: MachineFiles, reached: Reached, clock: Clock, timeout:
         if not _is_down_here(files, reached) or has_fault(replication):
             checks.append(Check("replication", "this server is up to date with the leader", replication))
     if not has_fault(servers):
-        checks += await _node_and_network(files, files.client, clock, timeout)
+        wrong = list(wrong_clocks(view.leader)) if view.leader is not None else []
+        checks += await _node_and_network(files, files.client, clock, timeout, wrong)
     return checks
 
 
 async def _node_and_network(
-    files: MachineFiles, config: ClientConfig, clock: Clock, timeout: float
+    files: MachineFiles, config: ClientConfig, clock: Clock, timeout: float, with_wrong_clock: Sequence[str]
 ) -> list[Check]:
     settings = files.settings
     name = files.identity.node_name if files.identity is not None else settings.node_name
@@ -310,7 +312,9 @@ async def _node_and_network(
         try:
             nodes = (await client.list(core_pb2.Node)).items
             network = await read_network(client)
-            objects = await object_checks(client, nodes, is_server=files.is_server)
+            objects = await object_checks(
+                client, nodes, is_server=files.is_server, wrong_clocks=with_wrong_clock
+            )
             own_pods = await client.list(core_pb2.Pod, field_selector=f"spec.nodeName={name}")
             shared = await read_cluster_settings(client)
             reports = await read_machine_reports(client, shared)

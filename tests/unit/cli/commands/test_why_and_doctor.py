@@ -94,6 +94,17 @@ def test_the_leader_speaks_for_servers_that_the_user_cannot_reach(behind, labels
     ]
 
 
+def test_a_wrong_clock_is_all_that_why_says_of_that_machine(cluster, howbectl):
+    leader = answer("m1")
+    for member in leader.replicas:
+        member.clock_ahead_ms = -3_600_000 if member.id == "m2" else 0
+    cluster.statuses = dict.fromkeys(cluster.servers, leader)
+    for name in ("m2", "worker"):
+        cluster.put(named(Node, name, status={"conditions": [{"type": "Ready", "status": "Unknown"}]}))
+    said = howbectl("why").stdout
+    assert ("Server m2: Wrong clock" in said, "Node m2" in said, "Node worker" in said) == (True, False, True)
+
+
 def test_a_user_who_may_not_see_the_servers_is_told_so(cluster, howbectl):
     def refuse(_server, _method, request):
         if isinstance(request, ClusterStatusRequest):
