@@ -216,12 +216,13 @@ def of_waiting_volumes(node: Node, snapshot: Snapshot) -> Verdict | None:
         f"if {name} is permanently lost, power it off and run {replication_records.promote_all_command(name)}"
     )
     are_current = all(blackouts.survivor_of(each, name, ready) for each in waiting)
+    risk = blackouts.risk(waiting, name)
     if are_current and all(map(blackouts.awaits_delay, waiting)):
-        step = f"the other copies are promoted automatically, after their class's delay. {blackouts.RISK}"
+        step = f"the other copies are promoted automatically, after their class's delay. {risk}"
     elif is_machine_up(node):
         step = f"the machine of {name} is running, so run `h9s doctor` there"
     elif are_current:
-        step += f". {blackouts.RISK}"
+        step += f". {risk}"
     elif _may_return(node, snapshot):
         minutes = GIVE_UP_SECONDS // 60
         step = f"if {name} stays down for {minutes} minutes, `howbectl why node/{name}` shows how to continue"

@@ -140,3 +140,15 @@ def test_a_stale_copy_is_never_promoted_automatically() -> None:
         life.settle()
         life.tell("power:1:40 30 lasting-blackout:0:9000")
         assert not life.writes(200)
+
+
+def test_a_delay_that_is_set_later_reaches_the_notes_from_which_a_rebooted_copy_acts() -> None:
+    for seed in SEEDS:
+        life = Life(seed)
+        life.settle()
+        life.cluster.promote_survivors()
+        advance(life, 60)
+        for data in life.cluster.volumes:
+            notes = [each.files.note for each in life.cluster.copies_of(data).values() if each.files]
+            assert [each.spec.promote_after_seconds for each in notes] == [10, 10]
+        life.run(STORIES["frozen-primary"])

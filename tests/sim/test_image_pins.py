@@ -442,7 +442,8 @@ def test_a_first_pod_needs_no_controller_and_a_cluster_at_rest_writes_nothing(pl
         assert (world.cluster.invariants.changed_at, len(world.registry.asked)) == (changed_at, asked)
 
 
-def test_the_node_of_a_second_copy_keeps_the_image_even_on_a_full_disk(play, monkeypatch):
+@pytest.mark.parametrize("policy", ["IfNotPresent", "Never"])
+def test_the_node_of_a_second_copy_keeps_the_image_even_on_a_full_disk(play, monkeypatch, policy):
     def second_copies(_, own):
         return [next(name for name in NAMES if all(pod.spec.node_name != name for pod in own))]
 
@@ -450,7 +451,9 @@ def test_the_node_of_a_second_copy_keeps_the_image_even_on_a_full_disk(play, mon
 
     @play
     async def _(world):
-        await world.run(app())
+        for each in world.engines.values() if policy == "Never" else ():
+            each.add(1)
+        await world.run(app(policy=policy))
         engine = world.engines[world.standby()]
         engine.others = 900
         await asyncio.sleep(300)

@@ -29,7 +29,7 @@ _EVERYTHING = " ".join(step.name for step in _ALL)
 _SOAK = " ".join(step.name for step in SOAK)
 _VOLUMES = (
     "power-cut five-stacks drbd volume-faults volume-many volume-chaos volume-operations volume-moves"
-    " reboots smb qemu year release-upgrade sick-network sick-resources outages"
+    " reboots smb qemu year release-upgrade sick-network sick-resources outages one-copy-left"
 )
 _INSTALLED = (
     "machines hosts clones upgrade debian-upgrade newer-programs firewalls addresses restore reboots year"

@@ -31,7 +31,8 @@ class Cluster:
         self.nodes = {name: Node(name, world, self.volumes) for name in "abc"}
         self._class = volumes_pb2.StorageClass(provisioner=replication.PROVISIONER)
         self._class.metadata.annotations[replication.REPLACE_AFTER] = "30s"
-        self._class.metadata.annotations[replication.PROMOTE_AFTER] = "10s" if promotes else "0s"
+        if promotes:
+            self.promote_survivors()
         self._absences, self._survivals = Stopwatches(), Stopwatches()
         world.observers.append(self._judge_promotion)
         claim = volumes_pb2.PersistentVolumeClaim()
@@ -41,6 +42,10 @@ class Cluster:
             world.start(node.live())
             for each in node.copies:
                 world.start(self._receive(each))
+
+    def promote_survivors(self) -> None:
+        """Give the class a delay, from now on."""
+        self._class.metadata.annotations[replication.PROMOTE_AFTER] = "10s"
 
     def copies_of(self, data: Data) -> dict[str, Copy]:
         """By node."""

@@ -19,7 +19,9 @@ from h9s.api.images.image_pins import has_claim
 from h9s.api.kinds import ApiObject
 from h9s.api.network.services import HEADLESS
 from h9s.api.objects import controller_of
+from h9s.api.volumes import replication
 from h9s.syntax import names
+from h9s.syntax.suggestions import suggestion
 
 _MAX_LENGTH = 512
 
@@ -106,6 +108,15 @@ def _of_volume(volume: volumes_pb2.PersistentVolume) -> Iterator[str]:
             "volumes"
         )
     yield from values.node_selector(volume.spec.node_affinity.required, "spec.nodeAffinity.required")
+
+
+@_advice.register
+def _of_storage_class(storage_class: volumes_pb2.StorageClass) -> Iterator[str]:
+    # Nothing else would show a mistyped key before the outage for which it was meant.
+    known = (replication.PROMOTE_AFTER, replication.REPLACE_AFTER, replication.RESYNC_RATE)
+    for key in sorted(storage_class.metadata.annotations):
+        if key not in known and (hint := suggestion(key, known)):
+            yield f"metadata.annotations[{key}]: it has no effect{hint}"
 
 
 @_advice.register

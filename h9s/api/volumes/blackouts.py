@@ -16,7 +16,7 @@ One more rule keeps this the only risk: `could_be_left_behind` in `h9s.kubelet.r
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -26,8 +26,6 @@ from h9s.api.volumes.replication import CLOSED, CONNECTED, CONSISTENT, CURRENT, 
 
 #: DRBD's states of a disk that no resync has begun to overwrite.
 WHOLE = (CONSISTENT, UP_TO_DATE)
-#: Ends a message that advises or announces the promotion of a survivor.
-RISK = "After a blackout, a current copy lacks a write only if its own disk refused that write just before"
 
 
 def survivor_of(record: ReplicatedVolume, lost: str, ready: Collection[str]) -> VolumeCopy | None:
@@ -47,6 +45,17 @@ def survivor_of(record: ReplicatedVolume, lost: str, ready: Collection[str]) -> 
     report = survivor.report
     is_sound = report.disk in WHOLE and not report.problem and not survivor.failure
     return survivor if is_sound and report.connection not in CONNECTED else None
+
+
+def risk(waiting: Iterable[ReplicatedVolume], lost: str) -> str:
+    """Return the sentence that ends any advice to promote the survivors of these volumes."""
+    text = (
+        "After a blackout, a current copy lacks a write only if its own disk refused that write just before"
+    )
+    # Only a volume with a delay has the rule that prevents this second case.
+    if any(each.status.primary == lost and not each.spec.promote_after_seconds for each in waiting):
+        text += f", or if it had rebooted while {lost} ran on without the servers"
+    return text
 
 
 def granted(record: ReplicatedVolume, node: str) -> ReplicatedVolume:

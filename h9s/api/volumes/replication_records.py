@@ -213,7 +213,8 @@ def without_retired(record: ReplicatedVolume, gone: VolumeCopy) -> ReplicatedVol
 def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVolume:
     """Record that a person gives up all writes that the copy on this node lacks.
 
-    The copy may be a retired one.
+    The copy may be a retired one. If both copies are recorded as current, nobody knows whether any write is
+    given up, so the other one is set aside instead of removed.
 
     Raises RefusedError if the node has no copy that ever had the data.
     """
@@ -225,6 +226,8 @@ def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> Rep
         raise RefusedError(f"node {node!r} has no copy that ever had the data")
     everything.remove(chosen)
     for other in everything:
+        if chosen.state == other.state == CURRENT:
+            other.failure, other.outlived = ROLLED_BACK, True
         _make_stale(changed, other, now)
     chosen.state = CURRENT
     chosen.attachment = ""

@@ -104,7 +104,7 @@ class ReplicatedVolumeController(Controller[str]):
             absent_seconds=self._absences.seconds(key, observed.absent_copy, now),
             survivor_seconds=self._survivals.seconds(key, observed.survivor, now),
         )
-        if observed.destination:
+        if observed.destination or observed.survivor is not None:
             observed = replace(observed, others=self._others(key))
         # The limits need a call to an apiserver, so they are read only if the volume would grow.
         if record.spec.auto_grow and next_size(observed).size_bytes > record.spec.size_bytes:

@@ -56,7 +56,8 @@ class ObservedVolume:
     #: The largest requests that the LimitRanges of the claim's namespace allow. This and `others` are filled
     #: in only while the volume wants to grow by itself.
     limits: tuple[str, ...] = ()
-    #: The records of all other volumes. This is also filled in while the volume is being moved.
+    #: The records of all other volumes. This is also filled in while the volume is being moved, or has a
+    #: `survivor`.
     others: tuple[ReplicatedVolume, ...] = ()
     #: Whether the cluster's transport is WireGuard, which decides the addresses of copies.
     is_wireguard: bool = False

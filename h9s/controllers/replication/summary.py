@@ -164,17 +164,14 @@ def _way_out(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | N
     """Return what a person can do instead of waiting for a copy."""
     survivor = observed.survivor
     if survivor is not None and blackouts.awaits_delay(observed.record):
-        delay = human_duration(observed.record.spec.promote_after_seconds)
-        step = f"for the automatic promotion of {survivor.node_name}, {delay} after its return"
-        return f"{step}. {blackouts.RISK}"
+        return _way_out_of_blackout(observed, survivor)
     for each in observed.record.status.copies:
         node = observed.nodes.get(each.node_name)
         if node is not None and is_machine_up(node):
             return f"run `h9s doctor` on {each.node_name}, whose machine is running"
     # The risk of promoting a current copy is small, so that is advised at once.
-    if survivor is not None and peer is not None:
-        away = primary.node_name if survivor.node_name == peer.node_name else peer.node_name
-        return f"make sure that {away} is off, and run {records.promote_all_command(away)}. {blackouts.RISK}"
+    if survivor is not None:
+        return _way_out_of_blackout(observed, survivor)
     if seconds_until_advice(observed):
         return f"check again after {GIVE_UP_SECONDS // 60} minutes for a way to continue without it"
     advice = f"see {_command(observed, 'promote')}"
@@ -184,6 +181,20 @@ def _way_out(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | N
     if left.state == NEW:
         return advice
     return f"{advice}; for all volumes of {lost.node_name}, see {records.promote_all_command(lost.node_name)}"
+
+
+def _way_out_of_blackout(observed: ObservedVolume, survivor: VolumeCopy) -> str:
+    """Return how a current copy goes on without the other one, and what that risks."""
+    record = observed.record
+    (lost,) = (each.node_name for each in record.status.copies if each != survivor)
+    risk = blackouts.risk([record], lost)
+    if blackouts.awaits_delay(record):
+        delay = human_duration(record.spec.promote_after_seconds)
+        return f"for the automatic promotion of {survivor.node_name}, {delay} after its return. {risk}"
+    # The command for all volumes of the node would promote stale copies too.
+    has_stale = any(replication.current_nodes(each) == [lost] for each in observed.others)
+    command = _command(observed, "promote") if has_stale else records.promote_all_command(lost)
+    return f"make sure that {lost} is off, and run {command}. {risk}"
 
 
 def _hindrance_of_pods(observed: ObservedVolume) -> str:

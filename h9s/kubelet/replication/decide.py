@@ -270,7 +270,12 @@ def worth_setting_aside(seen: Observed, record: ReplicatedVolume) -> VolumeCopy 
 def is_noted(seen: Observed, record: ReplicatedVolume) -> bool:
     """Return whether the note on the node's disk has the record's epoch. A node without the copy's files has
     nothing to note, so the result is True then."""
-    return seen.files is None or seen.files.note.status.epoch == record.status.epoch
+    if seen.files is None:
+        return True
+    note = seen.files.note
+    # After a reboot, the delay in the note decides whether the copy connects. It changes within an epoch.
+    has_delay = note.spec.promote_after_seconds == record.spec.promote_after_seconds
+    return has_delay and note.status.epoch == record.status.epoch
 
 
 def is_proven(seen: Observed, record: ReplicatedVolume) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api.advice import advice_for
 from h9s.api.rules.persistent_volumes import storage_class_errors
 from h9s.api.volumes import blackouts, replication
 from h9s.api.volumes import replication_records as records
@@ -78,3 +79,18 @@ def test_a_class_of_local_volumes_has_no_such_delay():
     storage_class = local_path_class()
     storage_class.metadata.annotations[replication.PROMOTE_AFTER] = "1m"
     assert "only for a class of the provisioner" in str(storage_class_errors(storage_class))
+
+
+@pytest.mark.parametrize(
+    ("key", "is_typo"),
+    [
+        ("h9s.io/promote-afer", True),
+        ("h9s.io/promoteAfter", True),
+        ("h9s.io/promote-after", False),
+        ("a", False),
+    ],
+)
+def test_a_mistyped_key_gets_a_warning(key, is_typo):
+    storage_class = replicated_class()
+    storage_class.metadata.annotations[key] = "1m"
+    assert ("did you mean 'h9s.io/promote-after'?" in "".join(advice_for(storage_class, None))) == is_typo

@@ -234,3 +234,19 @@ def test_a_node_has_ten_minutes_before_a_backup_is_to_replace_its_volume(
     with_client(cluster, advise)
     said = [call.args[-1] for call in recorder.record.call_args_list]
     assert [each.index("Start it again") < each.index("--replace") for each in said] == [True] * is_advised
+
+
+def test_the_command_for_all_volumes_is_not_advised_early_if_it_would_promote_a_stale_copy(cluster):
+    store(cluster, record := former_primary(), ready="n2", ago=4)
+    nodes = {name: cluster.stored(Node, name) for name in ("n1", "n2")}
+    message = summary(ObservedVolume(record, nodes, others=(stale_record(),))).message
+    assert "run `howbectl volume promote -n default db`" in message
+
+
+@pytest.mark.parametrize(("record", "fate"), [(former_primary(), "set aside"), (stale_record(), "deleted")])
+def test_the_other_copy_is_set_aside_if_both_were_current(cluster, howbectl, record, fate):
+    store_all(cluster, a=record)
+    cluster.while_watched(lambda: mount(cluster, "a"))
+    assert f"The copy on n1 (Current) will be {fate}" in howbectl(f"{COMMAND} --yes").stderr
+    (retired,) = cluster.stored(ReplicatedVolume, "a").status.retired
+    assert (retired.failure == records.ROLLED_BACK) == retired.outlived == (fate == "set aside")

@@ -9,12 +9,14 @@ import click
 
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.volumes import host_folders, snapshots
 from h9s.cli.commands.volume.snapshot_requests import carry_out
 from h9s.cli.errors import confirm, print_warning
 from h9s.cli.session import Session
 from h9s.client import operations
 from h9s.client.cluster.releases import require_upgraded_servers
+from h9s.client.objects.served_objects import get_object
 from h9s.errors import CommandError, NotFoundError
 from h9s.syntax.control_characters import printable
 
@@ -43,7 +45,13 @@ def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool, yes: b
     for each in trial.warnings:
         print_warning(each.message)
     if dry_run:
-        click.echo(f"persistentvolumeclaim/{spec.claim_name} was not moved (dry run)")
+        # Without this, a mistyped name would look like a move without any risk.
+        session.run(
+            lambda client: get_object(client, PersistentVolumeClaim, spec.claim_name, session.namespace)
+        )
+        click.echo(
+            f"persistentvolumeclaim/{spec.claim_name} was not moved (dry run: only its risks were checked)"
+        )
         return
     asks = bool(trial.warnings) and not yes and sys.stdin.isatty()
     if asks and not confirm("Move it?"):

@@ -97,7 +97,9 @@ def promotion(record: ReplicatedVolume, ready: Collection[str], *, node: str, no
     lines = [*_losses(chosen, now, is_restored=status.restored)]
     for other in (each for each in copies if each.node_name != node):
         name = other.node_name
-        lines.append(f"The copy on {name} ({other.state}) will be deleted, with all that only it has.")
+        is_kept = any(each.id == other.id and each.outlived for each in changed.status.retired)
+        fate = "set aside, until you remove it" if is_kept else "deleted, with all that only it has"
+        lines.append(f"The copy on {name} ({other.state}) will be {fate}.")
         if name not in ready:
             lines.append(
                 f"Make sure that {name} is off: if it still runs, it may confirm writes that are lost."

@@ -8,6 +8,7 @@ import pytest
 
 from h9s._pb import api_pb2
 from h9s.cli.commands.volume import move
+from tests.builders.volumes import bound_claim
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster, interrupt
 from tests.unit.cli.stored_volumes import ends, stored
@@ -42,9 +43,16 @@ def test_the_clusters_warning_comes_first_and_only_a_terminal_is_asked(
 ):
     monkeypatch.setattr(cluster, "_warnings", lambda _: [api_pb2.Warning(message="only one current copy")])
     monkeypatch.setattr(move, "sys", Mock(stdin=Mock(isatty=lambda: is_terminal)))
+    cluster.put(bound_claim("data", "replicated"))
     ends(cluster, "ClaimRestore", phase="Succeeded", node_name="n3")
     result = howbectl(f"volume move data --node n3 {options}", stdin=f"{answer}\n")
     assert result.stderr.count("only one current copy") == 1
     assert ("Move it?" in result.stderr) == bool(answer)
     assert (result.exit_code, "is on n3" in result.stdout) == (exit_code, moves)
     assert not stored(cluster, "ClaimRestore")
+
+
+def test_a_dry_run_for_a_claim_that_does_not_exist_fails(cluster: FakeCluster, howbectl: Howbectl):
+    cluster.put(bound_claim("data", "replicated"))
+    result = howbectl("volume move date --node n3 --dry-run")
+    assert (result.exit_code, result.stdout, "not found" in result.stderr) == (1, "", True)
