@@ -187,7 +187,9 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str, conne
             on_applied=reporter.applied,
             gets_certificates=connect is not None,
         )
-        lost_nodes = LostNodes(arguments.node_name, haproxy.describe_requests, abort_connections)
+        lost_nodes = LostNodes(
+            arguments.node_name, haproxy.describe_requests, controller.hosts_in_service, abort_connections
+        )
         tracker.nodes.add_handler(lost_nodes.node_changed)
         haproxy.on_restart = controller.handle_restart
         haproxy.on_problem = reporter.set_problem

@@ -156,6 +156,13 @@ class Controller:
         self._reset()
         self._tracker.changed.set()
 
+    def hosts_in_service(self) -> set[str]:
+        """Return the addresses to which the running HAProxy sends new requests."""
+        hosts = set[str]()
+        for slots in self._running.values():
+            hosts.update(address.host for address in slots.addresses if address is not None)
+        return hosts
+
     def _reset(self) -> None:
         self._structure = None
         self._must_configure = True

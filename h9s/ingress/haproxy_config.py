@@ -183,6 +183,8 @@ def _global(listen: ListenOptions, rules: Rules, *, has_scripts: bool) -> list[s
         # request.
         "    option idle-close-on-response",
         "    option http-keep-alive",
+        # Otherwise a held request would be carried out although its client has given up and sent it again.
+        "    option abortonclose",
         "    option redispatch 1",
         f"    retries {holding.RETRIES}",
         "    retry-on conn-failure empty-response",
@@ -366,7 +368,10 @@ def _backends(contents: Contents, slots: Mapping[str, ServerSlots]) -> list[str]
             lines += _servers(contents.backends[service_backend], slots[name], of_servers[name])
             lines += _indented(_attempts(service_backend, options, of_servers[name]))
             if service_backend.namespace:
-                lines += _indented(holding.backend_lines(is_waiting=slots[name].is_waiting))
+                has_few_retries = bool(options.connect_timeout or service_backend.protocol)
+                lines += _indented(
+                    holding.backend_lines(is_waiting=slots[name].is_waiting, has_few_retries=has_few_retries)
+                )
     for name, rule in _FIXED_BACKENDS.items():
         lines += [f"backend {name}", f"    {rule}"]
     return lines

@@ -17,6 +17,8 @@ _ROUTINE = re.compile(
     r"stopped \(cumulated conns|exited with code 0 |Exiting Master process|All workers exited"
     r"|going DOWN for maintenance|leaving forced maintenance"
 )
+#: HAProxy 2.6 raises this alert when the client of a held request gives up.
+_GIVEN_UP = "Lua function 'hold': aborting Lua processing"
 
 
 @contextmanager
@@ -41,6 +43,6 @@ def _log_lines(descriptor: int) -> None:
 
 
 def _level_of(line: str) -> int:
-    if line.startswith("[ALERT]"):
+    if line.startswith("[ALERT]") and _GIVEN_UP not in line:
         return logging.ERROR
     return logging.WARNING if line.startswith("[WARNING]") and not _ROUTINE.search(line) else logging.INFO

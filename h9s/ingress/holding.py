@@ -7,8 +7,9 @@ The backend's server `WAITING` is enabled for that time, and it works in two way
   again every second, and would give up if the backend had no server. So it goes to `WAITING`, which refuses
   connections, until a retry finds the new pod.
 
-Nothing of a held request has been sent to a pod, so its method does not matter. Retries also cover the time
-in which a new pod counts as ready but does not listen yet.
+A new request that may have an effect takes the second way too, although that costs it up to a second. HAProxy
+3.0 notices that a client has given up only while it tries to connect, and such a request must not be carried
+out. Retries also cover the time in which a new pod counts as ready but does not listen yet.
 """
 
 from __future__ import annotations
@@ -28,13 +29,14 @@ RETRIES = WAIT_SECONDS // ATTEMPT_SECONDS
 MAX_REQUESTS = 1000
 
 
-def backend_lines(*, is_waiting: bool) -> list[str]:
+def backend_lines(*, is_waiting: bool, has_few_retries: bool) -> list[str]:
     """Return the last lines of a Service's backend. Its other rules come first, so that a request which they
-    refuse or redirect does not wait."""
+    refuse or redirect does not wait. In a backend with few retries, all new requests sleep."""
     waiting = f"{{ srv_is_up({WAITING}) }}"
     too_many = answer(503, "Too many requests are waiting for this service.")
+    sleeps = waiting if has_few_retries else f"{waiting} {{ method GET HEAD OPTIONS }}"
     return [
         f"{too_many} if {waiting} {{ be_conn gt {MAX_REQUESTS} }}",
-        *with_lua(f"http-request lua.hold {WAITING} {WAIT_SECONDS} if {waiting}"),
+        *with_lua(f"http-request lua.hold {WAITING} {WAIT_SECONDS} if {sleeps}"),
         f"server {WAITING} 127.0.0.1:1 backup{'' if is_waiting else ' disabled'}",
     ]

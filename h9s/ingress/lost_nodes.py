@@ -13,7 +13,7 @@ import asyncio
 import logging
 import re
 from collections.abc import Awaitable, Callable, Collection
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address, IPv4Network
 from typing import NoReturn
 
 from h9s._pb.core_pb2 import Node
@@ -23,8 +23,8 @@ from h9s.ingress.haproxy import HaproxyError
 
 logger = logging.getLogger(__name__)
 
-# Requests may take the open connections to a lost node's pods until these have left their Services. That
-# takes some seconds if the node had the controllers, so connections are aborted several times.
+# A lost node's pods leave their Services some seconds later if the node had the controllers. So connections
+# are looked for several times.
 _ROUNDS = 8
 _ROUND_SECONDS = 2.0
 
@@ -44,10 +44,12 @@ class LostNodes:
         self,
         own_node: str,
         describe_requests: Callable[[], Awaitable[str]],
-        abort_connections: Callable[[Collection[int], IPv4Network], int],
+        hosts_in_service: Callable[[], Collection[str]],
+        abort_connections: Callable[[Collection[int], Callable[[IPv4Address], bool]], int],
     ) -> None:
         self._own_node = own_node
         self._describe_requests = describe_requests
+        self._hosts_in_service = hosts_in_service
         self._abort_connections = abort_connections
         #: How often the connections to each lost node's range of pods are still to be aborted.
         self._rounds_left: dict[str, int] = {}
@@ -72,7 +74,7 @@ class LostNodes:
         while True:
             await self._has_work.wait()
             try:
-                await self._abort(list(self._rounds_left))
+                await self._abort([IPv4Network(pods) for pods in self._rounds_left])
             except (HaproxyError, OSError) as error:
                 logger.warning("requests to the pods of a lost node may wait for their timeout: %s", error)
             self._rounds_left = {pods: left - 1 for pods, left in self._rounds_left.items() if left > 1}
@@ -80,11 +82,17 @@ class LostNodes:
                 self._has_work.clear()
             await asyncio.sleep(_ROUND_SECONDS)
 
-    async def _abort(self, ranges: list[str]) -> None:
+    async def _abort(self, ranges: list[IPv4Network]) -> None:
+        # A pod that cannot move may stay in service, and still answer. The connections to all other pods get
+        # no further requests, so what HAProxy says of them below stays true.
+        in_service = self._hosts_in_service()
+
+        def is_gone(peer: IPv4Address) -> bool:
+            return str(peer) not in in_service and any(peer in pods for pods in ranges)
+
         ports = ports_without_effects(await self._describe_requests())
-        for pods in ranges:
-            if count := await asyncio.to_thread(self._abort_connections, ports, IPv4Network(pods)):
-                logger.info("aborted %d connections to %s, whose node is lost", count, pods)
+        if count := await asyncio.to_thread(self._abort_connections, ports, is_gone):
+            logger.info("aborted %d connections to the pods of lost nodes", count)
 
 
 def ports_without_effects(described: str) -> set[int]:

@@ -6,8 +6,8 @@ from __future__ import annotations
 import errno
 import socket
 import struct
-from collections.abc import Collection
-from ipaddress import IPv4Address, IPv4Network
+from collections.abc import Callable, Collection
+from ipaddress import IPv4Address
 
 from h9s.network.netlink import Request, dump, exchange
 
@@ -24,9 +24,9 @@ _OWN_PORT = slice(0, 2)
 _PEER = slice(20, 24)
 
 
-def abort_connections(own_ports: Collection[int], peers: IPv4Network) -> int:
-    """Abort the open connections from these ports to these addresses in this thread's network namespace, and
-    return their number. Their programs get an error at once.
+def abort_connections(own_ports: Collection[int], is_gone: Callable[[IPv4Address], bool]) -> int:
+    """Abort the open connections from these ports to peers that are gone, in this thread's network namespace,
+    and return their number. Their programs get an error at once.
 
     The call blocks. Raises OSError, also without root or in a kernel without CONFIG_INET_DIAG_DESTROY.
     """
@@ -34,7 +34,7 @@ def abort_connections(own_ports: Collection[int], peers: IPv4Network) -> int:
     for listed in dump(_LIST, _request(b""), protocol=_NETLINK_SOCK_DIAG):
         socket_id = listed.payload[:_ID_BYTES]
         own_port = int.from_bytes(socket_id[_OWN_PORT], "big")
-        if own_port not in own_ports or IPv4Address(socket_id[_PEER]) not in peers:
+        if own_port not in own_ports or not is_gone(IPv4Address(socket_id[_PEER])):
             continue
         try:
             exchange([Request(_DESTROY, 0, _request(socket_id))], protocol=_NETLINK_SOCK_DIAG)

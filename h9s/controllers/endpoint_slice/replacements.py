@@ -22,6 +22,7 @@ from h9s.api import conditions
 from h9s.api.network.replacements import NOTICE
 from h9s.api.network.services import MANAGED_BY_LABEL, SERVICE_NAME_LABEL
 from h9s.api.objects import controller_of, new_controller_ref
+from h9s.api.stacks.stopped_services import is_stopped
 from h9s.api.workloads import pods
 from h9s.controllers.endpoint_slice.values import IPV4, EndpointValue, Groups, read_endpoint
 
@@ -58,7 +59,7 @@ class ObservedPods:
 
 def wanted_labels(workload: Workload) -> Mapping[str, str] | None:
     """Return the labels of the pods that the workload wants, or None if it wants none."""
-    if workload.metadata.HasField("deletion_timestamp"):
+    if workload.metadata.HasField("deletion_timestamp") or is_stopped(workload):
         return None
     # The Deployment speaks for its ReplicaSets, which are all empty in the middle of some updates.
     if isinstance(workload, ReplicaSet) and controller_of(workload) is not None:

@@ -7,7 +7,6 @@ import contextlib
 import csv
 import os
 import socket
-from ipaddress import IPv4Network
 
 import pytest
 
@@ -147,6 +146,22 @@ async def test_held_requests_fail_as_soon_as_no_replacement_is_expected(tmp_path
         assert await answers == [503, 500]
 
 
+async def test_a_held_request_is_dropped_if_its_client_gives_up(tmp_path):
+    async with serving(tmp_path) as solo:
+        await solo.set(is_waiting=True)
+        with socket.create_connection(("127.0.0.1", solo.sites.http)) as abandoned:
+            abandoned.sendall(b"POST / HTTP/1.1\r\nHost: solo.example\r\nContent-Length: 1\r\n\r\nx")
+            await solo.until_counted("scur", 1)
+        repeated = asyncio.create_task(solo.text(method="POST"))
+        await solo.until_counted("stot", 2)
+        await solo.replace()
+        assert await repeated == (200, "new")
+        async with asyncio.timeout(TIMEOUT_SECONDS):
+            while await solo.counted("scur"):
+                await asyncio.sleep(0.01)
+        assert len(solo.new.requests) == 1
+
+
 async def test_only_so_many_requests_are_held(tmp_path, monkeypatch):
     monkeypatch.setattr(holding, "MAX_REQUESTS", 3)
     async with serving(tmp_path) as solo:
@@ -209,7 +224,7 @@ async def test_of_the_requests_that_a_dead_pod_has_got_only_a_get_is_repeated(tm
         await until(lambda: len(solo.old.requests) == 4)
         await solo.replace()
         ports = ports_without_effects(await solo.sites.haproxy.describe_requests())
-        assert abort_connections(ports, IPv4Network(solo.old.host)) == 2
+        assert abort_connections(ports, lambda peer: str(peer) == solo.old.host) == 2
         assert await reused == await get == (200, "new")
         await solo.old.stop()
         assert (await post)[0] == 502

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address
 
 from h9s._pb.core_pb2 import Node
 from h9s.api.cluster import components
@@ -19,14 +19,15 @@ def node_with_reason(number, reason):
     return made
 
 
-async def test_connections_are_aborted_only_to_another_node_that_cannot_be_reached():
-    aborted: list[IPv4Network] = []
+async def test_connections_are_aborted_only_to_the_withdrawn_pods_of_another_node_that_is_lost():
+    aborted: list[str] = []
 
     async def describe_requests():
         return ""
 
-    def abort(_ports, peers):
-        aborted.append(peers)
+    def abort(_ports, is_gone):
+        peers = [*(f"10.244.{number}.2" for number in range(6)), "10.244.5.3"]
+        aborted.extend(peer for peer in peers if is_gone(IPv4Address(peer)))
         return 1
 
     ready, silent = components.HOWBELET_READY, components.NODE_SILENT
@@ -38,7 +39,7 @@ async def test_connections_are_aborted_only_to_another_node_that_cannot_be_reach
         (ready, silent),
         (components.NODE_SHUTDOWN, components.BAD_NETWORK),
     ]
-    lost = LostNodes("n0", describe_requests, abort)
+    lost = LostNodes("n0", describe_requests, lambda: {"10.244.5.3"}, abort)
     for number, (before, after) in enumerate(changes):
         lost.node_changed(node_with_reason(number, before), node_with_reason(number, after))
     # The first of the lost nodes is back.
@@ -46,4 +47,4 @@ async def test_connections_are_aborted_only_to_another_node_that_cannot_be_reach
     task = asyncio.create_task(lost.run())
     await until(lambda: len(aborted) >= 2)
     await cancel_and_wait(task)
-    assert aborted == [IPv4Network("10.244.5.0/24")] * 2
+    assert aborted == ["10.244.5.2"] * 2

@@ -9,8 +9,9 @@ import pytest
 
 from h9s._pb import core_pb2, meta_pb2, services_pb2
 from h9s.api.network.replacements import WAIT_SECONDS, is_notice, replaced_pods
+from h9s.api.stacks.stopped_services import stopped
 from h9s.controllers.endpoint_slice.controller import EndpointSliceController
-from h9s.controllers.endpoint_slice.replacements import wanted_labels
+from h9s.controllers.endpoint_slice.replacements import Workload, wanted_labels
 from tests.builders.services import notice
 from tests.builders.workloads import daemon_set, deployment, replica_set, replica_set_of, stateful_set
 from tests.unit.controllers.endpoint_slice.endpoint_slice_world import SliceWorld, service, serving_pod
@@ -170,8 +171,13 @@ def test_a_foreign_slice_with_the_name_of_the_notice_does_not_block_the_endpoint
 def test_which_workloads_want_pods():
     deleted = deployment()
     deleted.metadata.deletion_timestamp.seconds = 1
-    wanting = [deployment(), replica_set(), stateful_set(), daemon_set()]
-    others = [deployment(replicas=0), deleted, replica_set_of(deployment(), revision=1, replicas=1)]
+    wanting: list[Workload] = [deployment(), replica_set(), stateful_set(), daemon_set()]
+    others: list[Workload] = [
+        deployment(replicas=0),
+        deleted,
+        stopped(daemon_set()),
+        replica_set_of(deployment(), revision=1, replicas=1),
+    ]
     assert all(map(wanted_labels, wanting))
     assert not any(map(wanted_labels, others))
 
