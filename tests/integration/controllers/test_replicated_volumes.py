@@ -162,7 +162,7 @@ async def test_a_taint_that_would_keep_a_pod_from_the_second_copy_is_named(machi
     await machines.until_on("a", "n1", "n2")
     await plane.edit(core_pb2.Node, "n2", lambda node: node.spec.taints.add(key="own", effect="NoSchedule"))
     await machines.until_said("not fail over to n2: pod db-0 cannot run there (untolerated taint own")
-    assert conditions.get(plane.get(Claim, "a").status.conditions, "Replicated").reason == "NoFailover"
+    assert [each.reason for each in plane.get(Claim, "a").status.conditions] == ["NoFailover"]
 
 
 async def test_a_pod_that_takes_the_room_for_a_failover_is_noticed_as_it_comes_and_goes(machines):
