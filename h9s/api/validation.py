@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 
-from h9s._pb import core_pb2
+from h9s._pb import core_pb2, services_pb2
 from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.rules import check, ephemeral_containers, rules_of
 from h9s.api.rules.check import FieldErrors, RecentError
@@ -47,6 +47,9 @@ def validate_update(new: ApiObject, old: ApiObject) -> list[FieldError]:
     # checked.
     if not kind.has_status or getattr(new, "spec", None) != getattr(old, "spec", None):
         errors += rules.update(new, old) + rules.spec(new)
+    elif isinstance(new, services_pb2.Service) and new.metadata.annotations != old.metadata.annotations:
+        # The rules of a Service also check its annotations.
+        errors += rules.spec(new)
     if any(isinstance(each, RecentError) for each in errors):
         inherited = {_without_indexes(each) for each in rules.spec(old) if isinstance(each, RecentError)}
         errors = [each for each in errors if _without_indexes(each) not in inherited]

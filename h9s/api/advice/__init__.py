@@ -17,6 +17,7 @@ from h9s.api.advice.add_ons import add_on_advice
 from h9s.api.advice.pods import pod_spec_advice, pull_policy_advice
 from h9s.api.images.image_pins import has_claim
 from h9s.api.kinds import ApiObject
+from h9s.api.network.replacements import HOLD_CONNECTIONS
 from h9s.api.network.services import HEADLESS
 from h9s.api.objects import controller_of
 from h9s.api.volumes import replication
@@ -112,9 +113,13 @@ def _of_volume(volume: volumes_pb2.PersistentVolume) -> Iterator[str]:
 
 @_advice.register
 def _of_storage_class(storage_class: volumes_pb2.StorageClass) -> Iterator[str]:
-    # Nothing else would show a mistyped key before the outage for which it was meant.
     known = (replication.PROMOTE_AFTER, replication.REPLACE_AFTER, replication.RESYNC_RATE)
-    for key in sorted(storage_class.metadata.annotations):
+    yield from _mistyped_annotations(storage_class, known)
+
+
+def _mistyped_annotations(obj: ApiObject, known: tuple[str, ...]) -> Iterator[str]:
+    # Nothing else would show a mistyped key before the outage for which it was meant.
+    for key in sorted(obj.metadata.annotations):
         if key not in known and (hint := suggestion(key, known)):
             yield f"metadata.annotations[{key}]: it has no effect{hint}"
 
@@ -154,6 +159,7 @@ def _of_service(service: services_pb2.Service) -> Iterator[str]:
             yield f"spec.{field}: it is ignored in a Service {sort}"
     for index, address in enumerate(spec.external_ips):
         yield from values.address(address, f"spec.externalIPs[{index}]")
+    yield from _mistyped_annotations(service, (HOLD_CONNECTIONS,))
     yield from values.address(spec.load_balancer_ip, "spec.loadBalancerIP")
     for index, block in enumerate(spec.load_balancer_source_ranges):
         yield from values.block(block, f"spec.loadBalancerSourceRanges[{index}]")

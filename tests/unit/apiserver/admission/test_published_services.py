@@ -2,6 +2,7 @@
 
 import pytest
 
+from h9s.api.network.replacements import HOLD_CONNECTIONS
 from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
 from h9s.client.operations import create, update
 from h9s.errors import InvalidError, RefusedError
@@ -36,6 +37,17 @@ def test_a_load_balancer_stays_at_the_nodes_until_it_asks_for_an_address():
     moved = world.commit_one(update(balancer()))
     assert (moved.spec.load_balancer_ip, claims(moved)) == ("192.0.2.8", [])
     assert world.commit_one(create(balancer("new"))).spec.load_balancer_ip
+
+
+def test_a_mistake_in_the_annotation_that_holds_connections_is_reported():
+    world = world_with()
+    web = world.commit_one(create(service_with_ports()))
+    web.metadata.annotations[HOLD_CONNECTIONS.removesuffix("s")] = "true"
+    (warning,) = warnings(world, update(web))
+    assert f"did you mean '{HOLD_CONNECTIONS}'?" in warning
+    web.metadata.annotations[HOLD_CONNECTIONS] = "yes"
+    with pytest.raises(InvalidError, match=r"hold-connections.*true"):
+        world.commit(update(web))
 
 
 def test_an_address_without_a_pool_leaves_the_ports_at_the_nodes():
