@@ -8,9 +8,13 @@ from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import Condition
 from h9s.api.cluster import components
 from h9s.api.network import paths
-from h9s.diagnosis.verdict import Subject, Verdict, condition
+from h9s.diagnosis.verdict import State, Subject, Verdict, condition
 
-_LABELS = {paths.PACKET_LOSS: "Packet loss", paths.LARGE_PACKETS_LOST: "Wrong MTU", paths.DEAF: "Deaf"}
+_STATES = {
+    paths.PACKET_LOSS: State.PACKET_LOSS,
+    paths.LARGE_PACKETS_LOST: State.WRONG_MTU,
+    paths.DEAF: State.DEAF,
+}
 
 
 def repair_step(node: str, *, is_mtu: bool, machine: str) -> str:
@@ -26,7 +30,7 @@ def repair_step(node: str, *, is_mtu: bool, machine: str) -> str:
 def of_impaired_paths(node: str, found: Condition) -> Verdict:
     """Return the verdict on a node's condition `PATHS_IMPAIRED`."""
     step = repair_step(node, is_mtu=found.reason == paths.LARGE_PACKETS_LOST, machine=node)
-    return Verdict("warning", _LABELS.get(found.reason, "Bad network"), found.message, step)
+    return Verdict("warning", _STATES.get(found.reason, "Bad network"), found.message, step)
 
 
 def of_lost_paths(node: Node) -> Verdict | None:
@@ -51,6 +55,6 @@ def unexplained_servers(
     a server does not answer, but it is neither off nor hung."""
     lost = set()
     for subject, verdict in others:
-        if subject.kind == "Node" and verdict.level == "error" and verdict.label in _LABELS.values():
+        if subject.kind == "Node" and verdict.level == "error" and verdict.state in _STATES.values():
             lost.add(subject.name)
     return [(subject, each) for subject, each in servers if subject.name not in lost or each.level == "error"]

@@ -113,7 +113,7 @@ def _of_silent(name: str, *, hangs: bool, left: int, voters: int, way_out: str) 
         return Verdict("warning", label, cause, step)
     cause += f". With {left} of {voters} servers, nothing can be changed, but pods keep running"
     if left == 1 and voters > 2 and not hangs:
-        step += "; if it is running, the one server that responds may be cut off: run `h9s doctor` on that"
+        step += ", and on the one server that responds, which may be the one that is cut off"
     # A server that hangs is not lost, and a recovery would give up its data.
     return Verdict("error", "No majority", cause, step if hangs or not way_out else f"{step}; {way_out}")
 

@@ -50,6 +50,9 @@ class State(StrEnum):
     ROLLOUT_STUCK = "Rollout stuck"
     NO_NODES = "No nodes"
     UNKNOWN = "Unknown"
+    PACKET_LOSS = "Packet loss"
+    WRONG_MTU = "Wrong MTU"
+    DEAF = "Deaf"
 
 
 #: In these states, the level `busy` does not mean that the subject is waiting to become ready.

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from cluster.sim.whole.cluster import simulate
+from cluster.sim.whole.cluster import HOWBELET, simulate
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.api import conditions
 from h9s.api.network.paths import PATHS_IMPAIRED, RECOVERY_SECONDS, has_bad_network
@@ -100,5 +100,20 @@ def test_a_pod_that_cannot_leave_a_bad_port_stays_in_service():
             await asyncio.sleep(1)
             assert serving(cluster) == [name]
         assert given_up(cluster) == [name]
+
+    simulate(story, THREE, servers=NAMES)
+
+
+def test_howbelets_that_have_just_started_testify_to_a_wrong_mtu():
+    async def story(cluster):
+        await fill(cluster)
+        sick, *others = NAMES
+        for name in others:
+            await cluster.kill(name, HOWBELET)
+        cluster.break_port(sick)
+        for name in others:
+            await cluster.power_on(name)
+        await asyncio.sleep(20)
+        assert given_up(cluster) == [sick]
 
     simulate(story, THREE, servers=NAMES)

@@ -89,20 +89,17 @@ def _impairment(
     return Impairment(_REASONS[state], tuple(peers), sum(losses) // len(losses), is_to_blame)
 
 
-def is_unfit(name: str, witnesses: Collection[str], reports: Reports) -> bool:
-    """Return whether a node's paths are too bad for any work. `witnesses` are its neighbours that are ready.
+def witnesses(name: str, reports: Reports) -> set[str]:
+    """Return the nodes whose path to this one is of no use, while they have a good path to another.
 
-    All of them have to say so, and each has to have a good path to another node.
+    Either end may have reported a path, so that no single report is needed.
     """
-    if len(witnesses) < paths.WITNESSES:
-        return False
-    for witness in witnesses:
-        reported = reports.get(witness, ())
-        if not any(path.peer == name and _is_severe(path) for path in reported):
-            return False
-        if not any(path.state == NetworkPath.GOOD for path in reported):
-            return False
-    return name not in _with_good_path(reports)
+    found = set()
+    for reporter, reported in reports.items():
+        for path in reported:
+            if name in (reporter, path.peer) and _is_severe(path):
+                found.add(path.peer if reporter == name else reporter)
+    return found & _with_good_path(reports)
 
 
 def _is_severe(path: NetworkPath) -> bool:

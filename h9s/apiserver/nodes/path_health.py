@@ -81,6 +81,8 @@ class PathHealth:
         self._troubles: dict[str, _Trouble] = {}
         #: The name of the node that is given up, or "".
         self._given_up = ""
+        #: When that node was last to blame. A bad path that is not its fault does not keep it out.
+        self._blamed_at = 0.0
         self._has_read_stored = False
 
     @property
@@ -114,9 +116,9 @@ class PathHealth:
             self._troubles.pop(gone, None)
 
     def record(self, name: str, reported: Sequence[NetworkPath], *, now: float) -> None:
-        """Record a node's report. Its paths to nodes that do not exist are ignored."""
-        known = [path for path in reported if path.peer in self._stored and path.peer != name]
-        self._reports[name] = now, known
+        """Record a node's report. It counts only for the paths to its neighbours."""
+        neighbours = self._neighbours(name)
+        self._reports[name] = now, [path for path in reported if path.peer in neighbours]
 
     def judge(self, *, now: float) -> None:
         """Bring the results of `condition` and `ready_condition` up to date."""
@@ -174,12 +176,14 @@ class PathHealth:
             if stored.condition is not None or stored.ready_reason == BAD_NETWORK:
                 self._troubles[name] = _Trouble(now, stored.condition)
             if stored.ready_reason == BAD_NETWORK:
-                self._given_up = name
+                self._given_up, self._blamed_at = name, now
 
     def _note(self, name: str, finding: Impairment, now: float) -> None:
         trouble = self._troubles.setdefault(name, _Trouble(now))
         has_paused = now - trouble.seen_at > _REPORT_SECONDS
         trouble.seen_at = now
+        if name == self._given_up and finding.is_to_blame:
+            self._blamed_at = now
         before, trouble.finding = trouble.finding, finding
         if before is None or before._replace(loss_percent=finding.loss_percent) != finding:
             trouble.finding_since, trouble.is_told = now, False
@@ -195,14 +199,22 @@ class PathHealth:
         return seems_deaf and self._stored[name].is_ready
 
     def _is_unfit(self, name: str, trouble: _Trouble, reports: path_faults.Reports) -> bool:
+        """Return whether the node is to blame, and its paths to most of its neighbours are of no use."""
         if trouble.finding is None or not trouble.finding.is_to_blame:
             return False
-        with_probe = [each for each, stored in self._stored.items() if stored.has_probe]
-        witnesses = [each for each in paths.neighbours(name, with_probe) if self._stored[each].is_ready]
-        return path_faults.is_unfit(name, witnesses, reports)
+        ready = {each for each in self._neighbours(name) if self._stored[each].is_ready}
+        count = len(path_faults.witnesses(name, reports) & ready)
+        if self._stored[name].ready_reason in _SILENT:
+            # The node is lost anyway. Giving it up only keeps its volumes from waiting for it.
+            return count > 0
+        return count >= paths.WITNESSES and 2 * count > len(ready)
+
+    def _neighbours(self, name: str) -> set[str]:
+        return paths.neighbours(name, [each for each, stored in self._stored.items() if stored.has_probe])
 
     def _choose_given_up(self, now: float) -> None:
-        if self._given_up not in self._troubles or not self._can_do_without(self._given_up):
+        is_over = self._given_up not in self._troubles or now - self._blamed_at >= paths.RECOVERY_SECONDS
+        if is_over or not self._can_do_without(self._given_up):
             self._given_up = ""
         unfit = [name for name, trouble in self._troubles.items() if trouble.unfit_since is not None]
         if self._given_up or len(unfit) != 1 or not self._can_do_without(unfit[0]):
@@ -212,7 +224,7 @@ class PathHealth:
         assert trouble.unfit_since is not None
         is_loss = trouble.finding.reason == paths.PACKET_LOSS
         if now - trouble.unfit_since >= (_CONFIRM_LOSS_SECONDS if is_loss else _CONFIRM_SECONDS):
-            self._given_up = unfit[0]
+            self._given_up, self._blamed_at = unfit[0], now
             _tell(trouble)
 
     def _can_do_without(self, name: str) -> bool:

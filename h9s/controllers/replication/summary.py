@@ -8,7 +8,8 @@ from shlex import quote
 from typing import NamedTuple
 
 from h9s._pb.replication_pb2 import VolumeCopy
-from h9s.api.network.paths import has_bad_network
+from h9s.api import conditions
+from h9s.api.network.paths import PATHS_IMPAIRED, has_bad_network
 from h9s.api.nodes.heartbeats import GIVE_UP_SECONDS, give_up_time, is_machine_up
 from h9s.api.volumes import blackouts, replication
 from h9s.api.volumes import replication_records as records
@@ -221,6 +222,10 @@ def _about_peer(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy 
         is_overdue = copies.seconds_until_replacement(observed) == 0
         why = _without_node(observed, ", and no other node can take its place") if is_overdue else ""
         return f"{peer.node_name} is away{why}"
+    for each in (primary, peer):
+        node = observed.nodes.get(each.node_name)
+        if node is not None and conditions.is_true(node.status.conditions, PATHS_IMPAIRED):
+            return f"it is not connected to {peer.node_name}: see `howbectl why node/{each.node_name}`"
     return f"it is not connected to {peer.node_name} (TCP port {observed.record.spec.port} at {peer.address})"
 
 

@@ -60,7 +60,8 @@ class _Round:
 class PathGauge:
     """The path to one peer. At each tick, call `finish_round` and then `begin_round`."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, has_worked: bool = False) -> None:
+        """Begin to judge a path. `has_worked` says that it is known to have carried full-size packets."""
         self.state: NetworkPath.State.ValueType = NetworkPath.UNKNOWN
         #: The number of the latest round.
         self.round_number = 0
@@ -69,7 +70,7 @@ class PathGauge:
         self._window: deque[_Round] = deque(maxlen=_WINDOW)
         #: Whether a full-size packet has ever come back. If not, the network was never set up for them, which
         #: the node's condition PodNetworkReady reports. That is no reason to give up a machine.
-        self._has_worked = False
+        self._has_worked = has_worked
         self._silent_rounds = 0
         self._deaf_rounds = 0
 

@@ -15,8 +15,9 @@ from typing import NoReturn, Protocol
 
 from h9s._pb import core_pb2
 from h9s._pb.api_pb2 import NetworkPath, PathReport
+from h9s.api import conditions
 from h9s.api.network import paths
-from h9s.api.network.path_probe import has_probe, probe_address
+from h9s.api.network.path_probe import POD_NETWORK_READY, has_probe, probe_address
 from h9s.client.client import Client
 from h9s.client.informer import Collection
 from h9s.concurrency.periods import sleep_until_next
@@ -107,7 +108,13 @@ class PathMeter:
                 self._drop(name)
         for name in sorted(wanted.keys() - self._lines.keys()):
             self._lines[name] = wanted[name], await probe.open_line(wanted[name])
-            self.gauges[name] = PathGauge()
+            self.gauges[name] = PathGauge(has_worked=self._has_worked(name))
+
+    def _has_worked(self, peer: str) -> bool:
+        """Return whether both ends last said that full-size packets pass. Without that, a howbelet that has
+        just started could not testify to a wrong MTU."""
+        ends = (self._nodes.get("", self._node_name), self._nodes.get("", peer))
+        return all(end and conditions.is_true(end.status.conditions, POD_NETWORK_READY) for end in ends)
 
     def _neighbours(self) -> Mapping[str, IPv4Address]:
         """Return the addresses of the neighbours' probes. Nodes that are not ready stay neighbours, because

@@ -9,7 +9,7 @@ from h9s.api.network.paths import PATHS_IMPAIRED
 from h9s.diagnosis.alerts import problem_of
 from h9s.diagnosis.network_paths import unexplained_servers
 from h9s.diagnosis.nodes import of_node
-from h9s.diagnosis.verdict import Subject, Verdict
+from h9s.diagnosis.verdict import State, Subject, Verdict
 from tests.unit.diagnosis.objects import snapshot_of
 
 
@@ -23,7 +23,8 @@ from tests.unit.diagnosis.objects import snapshot_of
     ],
 )
 def test_the_fault_is_named_and_a_drain_is_advised(ready, reason, level, label, advice):
-    node = Node(metadata={"name": "n1"})
+    node = Node()
+    node.metadata.name = "n1"
     node.status.conditions.add(type="Ready", status=ready[0], reason=ready[1])
     node.status.conditions.add(type=PATHS_IMPAIRED, status="True", reason=reason, message="what was measured")
     snapshot = snapshot_of([node])
@@ -38,7 +39,7 @@ def test_the_fault_is_named_and_a_drain_is_advised(ready, reason, level, label, 
 def test_a_server_is_not_called_off_when_its_paths_explain_its_silence():
     servers = [(Subject("Server", "", name), Verdict("warning", "No answer")) for name in ("n1", "n2")]
     nodes = [
-        (Subject("Node", "", "n1"), Verdict("error", "Wrong MTU")),
+        (Subject("Node", "", "n1"), Verdict("error", State.WRONG_MTU)),
         (Subject("Node", "", "n2"), Verdict("error", "Not ready")),
     ]
     assert unexplained_servers(servers, nodes) == servers[1:]

@@ -188,11 +188,51 @@ async def test_slight_loss_only_gets_a_warning(made):
 
 
 @machines(3)
-async def test_a_neighbour_that_does_not_report_keeps_a_node_from_being_given_up(made):
-    made.mute = {"n2"}
+async def test_one_bad_path_gives_up_only_a_node_that_is_lost_anyway(made):
+    made.mute = {"n2", "n3"}
     await made.run(30, LOSSY, at={"n3"})
     assert not made.given_up
     assert made.reasons(PATHS_IMPAIRED) == {"n3": "PacketLoss"}
+    made.silent = {"n3"}
+    await made.run(15, LOSSY, at={"n3"})
+    assert made.reasons("Ready") == {"n3": "BadNetwork"}
+
+
+@machines(3)
+async def test_a_node_may_report_a_path_in_place_of_its_neighbour(made):
+    made.mute = {"n2"}
+    await made.run(4, LARGE_LOST, at={"n3"})
+    assert made.reasons("Ready") == {"n3": "BadNetwork"}
+
+
+@machines(4)
+async def test_most_neighbours_are_enough(made):
+    made.mute = {"n2", "n3"}
+    await made.run(4, LARGE_LOST, at={"n3"})
+    assert made.reasons("Ready") == {"n3": "BadNetwork"}
+
+
+@machines(3)
+async def test_a_node_returns_although_a_single_path_stays_bad(made):
+    await made.run(7, LOSSY, at={"n3"})
+    report = PathReport(node_name="n3")
+    report.paths.add(peer="n1", state=NetworkPath.LOSSY, loss_percent=36)
+    report.paths.add(peer="n2", state=NetworkPath.GOOD)
+    for _ in range(70):
+        made.monitor.report_paths(report)
+        await made.run(1)
+    assert made.given_up == {"n3"}
+    assert made.reasons("Ready") == {}
+
+
+@machines(20)
+async def test_a_node_cannot_accuse_those_that_it_does_not_measure(made):
+    report = PathReport(node_name="n5")
+    report.paths.add(peer="n15", state=NetworkPath.LARGE_LOST)
+    for _ in range(10):
+        made.monitor.report_paths(report)
+        await made.run(1)
+    assert made.reasons(PATHS_IMPAIRED) == {}
 
 
 @machines(3)

@@ -230,7 +230,8 @@ def test_the_drain_of_a_node_that_is_lost_for_its_paths_ends_without_a_word_from
         await asyncio.Event().wait()
 
     monkeypatch.setattr("h9s.cli.commands.drain.wait_until_deleted", wait_for_ever)
-    sick = core_pb2.Node(metadata={"name": "n1"})
+    sick = core_pb2.Node()
+    sick.metadata.name = "n1"
     sick.status.conditions.add(type="Ready", status="False", reason="BadNetwork")
     sick.status.conditions.add(type="NetworkPathsImpaired", status="True", reason="LargePacketsLost")
     replaced = owned("replaced")
