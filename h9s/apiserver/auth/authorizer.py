@@ -18,7 +18,7 @@ from h9s._pb.maintenance_pb2 import Maintenance
 from h9s._pb.sync_pb2 import Sync
 from h9s.api.access import oidc
 from h9s.api.kinds import RBAC_GROUP, ApiObject, Kind, is_unknown_kind, kind_of
-from h9s.api.machines.upgrades import NAMESPACE, controls_upgrades
+from h9s.api.machines.upgrades import NAMESPACE, controls_upgrades, is_upgrade_request
 from h9s.api.objects import object_key
 from h9s.api.stacks import syncs
 from h9s.apiserver.admission.node_restriction import (
@@ -309,6 +309,9 @@ class Authorizer:
             raise forbidden_error(wanted, "only the apiservers write allocations")
         if namespace == NAMESPACE and controls_upgrades(kind, name) and operation.verb != _Op.DELETE:
             self._require(user, _UPGRADES)
+            if is_upgrade_request(kind, name):
+                # Machines install what these ConfigMaps name and hold, and run it as root.
+                self._require_administrator(user, wanted, "upgrade machines")
         if (kind.group, kind.kind, namespace, name) == ("", "Secret", oidc.NAMESPACE, oidc.SECRET_NAME):
             self._require(user, SET_PROVIDER)
         if kind.message is Maintenance:

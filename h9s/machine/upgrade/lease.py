@@ -151,7 +151,7 @@ async def _renew(client: Client, machine: str, name: str) -> None:
 
     async def write(lease: coordination_pb2.Lease | None) -> None:
         if lease is None or lease.spec.holder_identity != machine:
-            raise RefusedError(f"the upgrade of {machine} has lost the maintenance lock; nothing was changed")
+            raise RefusedError(f"the upgrade of {machine} has lost the maintenance lock, so it stops here")
         await _write(client, lease, machine)
 
     await read_merge_write(client, partial(_read, client, name), write)

@@ -174,6 +174,9 @@ class MachineUpgrade:
         """Do what `switch` and `remove_old` do, for a caller that holds the Lease. `require_lock` raises
         H9sError if it no longer does."""
         await self._switch_with_lock(client, name, require_lock)
+        # The only server needs no Lease for `--back`, so it may be the version before that has become ready.
+        if (running := self._versions.running()) != name:
+            raise RefusedError(f"it was switched to {running} while it restarted with {name}")
         await asyncio.to_thread(self.remove_old)
 
     def remove_old(self) -> None:

@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import asdict, dataclass, fields, replace
 from functools import partial
@@ -145,13 +145,14 @@ async def _put(client: Client, obj: M) -> None:
 
 
 @asynccontextmanager
-async def reserved_for_upgrades(client: Client) -> AsyncIterator[None]:
-    """Keep reboots and drills from starting. Raises RefusedError if one is in progress."""
-    async with upgrade_lease(client, _ALL_MACHINES, RESERVATION):
+async def reserved_for_upgrades(client: Client) -> AsyncIterator[Callable[[], Awaitable[None]]]:
+    """Keep reboots and drills from starting. Raises RefusedError if one is in progress. The block gets the
+    same function as from `upgrade_lease`."""
+    async with upgrade_lease(client, _ALL_MACHINES, RESERVATION) as require_lock:
         lock = await MaintenanceLock.read(client)
         if lock.maintenance and is_held(lock.lease, now=lock.now):
             raise RefusedError(lock.refusal_of_new())
-        yield
+        yield require_lock
 
 
 async def give_orders(
@@ -160,7 +161,7 @@ async def give_orders(
     """Upgrade these machines to a wheel, one after the other. Raises RefusedError at the first that fails."""
     parts = wheels.split(content)
     wheel = Order("", "", file, hashlib.sha256(content).hexdigest(), str(len(parts)))
-    async with reserved_for_upgrades(client):
+    async with reserved_for_upgrades(client) as require_lock:
         try:
             for name, part in zip(wheel.part_names, parts, strict=True):
                 metadata = ObjectMeta(name=name, namespace=NAMESPACE)
@@ -168,6 +169,7 @@ async def give_orders(
             for machine in machines:
                 order = replace(wheel, id=f"{client.rng.getrandbits(64):016x}", machine=machine)
                 try:
+                    await require_lock()
                     with progress.step(machine) as step:
                         await _give_order(client, order, step)
                 except H9sError as error:

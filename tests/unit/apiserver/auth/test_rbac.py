@@ -251,6 +251,15 @@ async def test_the_order_to_upgrade_needs_a_permission_of_its_own():
 
 
 @virtual
+async def test_only_administrators_write_the_order_or_the_wheel_of_an_upgrade():
+    cluster, _ = await cluster_with(namespace(NAMESPACE), *granted(rule("*", "configmaps"), ns=NAMESPACE))
+    await cluster.commit(*map(create, granted(rule("*", "*", "h9s.io"), ns="", name="own")))
+    for name in (UPGRADE, f"{UPGRADE}-wheel-0", f"{UPGRADE}.upgrade-1.0"):
+        with pytest.raises(ForbiddenError, match="only administrators may upgrade machines"):
+            await cluster.commit(create(config_pb2.ConfigMap(metadata=meta(name, NAMESPACE))), caller=ALICE)
+
+
+@virtual
 async def test_the_right_to_write_leases_is_not_enough_to_block_upgrades():
     may = granted(rule("*", "leases", "coordination.k8s.io"), ns=NAMESPACE)
     cluster, _ = await cluster_with(namespace(NAMESPACE), *may)

@@ -10,6 +10,7 @@ import pytest
 
 from h9s._pb.cluster_pb2 import ClusterStatusResponse
 from h9s._pb.config_pb2 import ConfigMap
+from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Event
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.machines.upgrades import NAMESPACE, RESERVATION, UPGRADE
@@ -111,6 +112,18 @@ async def test_the_first_failure_stops_the_others():
     with pytest.raises(RefusedError, match="m2 was not upgraded: no space left"):
         await upgrade_all(api)
     assert (upgraded, machines[2].starts) == (["m1"], 0)
+
+
+@virtual
+async def test_no_further_order_is_given_after_the_reservation_is_lost():
+    api, upgraded = FakeApi(), list[str]()
+    machines = [Machine(api, name, upgraded, is_server=False) for name in NAMES]
+    upgrading = asyncio.create_task(upgrade_all(api))
+    await asyncio.sleep(10)
+    await client_of(api).delete(Lease, RESERVATION, NAMESPACE)
+    with pytest.raises(RefusedError, match=r"m2 was not upgraded: .* has lost the maintenance lock"):
+        await upgrading
+    assert [each.starts for each in machines] == [1, 0, 0]
 
 
 @virtual
