@@ -32,7 +32,8 @@ def doctor(cluster):
         MachineSettings(node_name="n1"),
         MachineIdentity(role=SERVER, node_name="n1", cluster_id=""),
     )
-    checks = run_blocking(examination._node_and_network(files, config, SystemClock(), TIMEOUT_SECONDS))
+    asking = examination._node_and_network(files, config, SystemClock(), TIMEOUT_SECONDS, with_wrong_clock=())
+    checks = run_blocking(asking)
     return "\n".join(line for check in checks for line in lines_of(check))
 
 

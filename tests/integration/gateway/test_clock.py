@@ -53,7 +53,7 @@ def later_config(server, credential):
 
 
 async def test_the_clock_is_read_although_the_gateways_certificate_is_not_valid_yet():
-    async def answer(_request):
+    async def answer(_request, _identity):
         return web.Response()
 
     config = later_config("127.0.0.1:1", pki.issue_gateway(LATER_CA, "g1", clock=TOMORROW))
