@@ -192,6 +192,9 @@ class Controller:
             logger.error("%s", error.message)
             # A new configuration corrects what the commands could not.
             self._reset()
+        if not self._balancer.is_serving:
+            # Starting it takes a second or two, for which a pod that is to stop should not wait.
+            self._on_applied(revision)
         try:
             wait = await self._configure(self.rules)
         except HaproxyError:

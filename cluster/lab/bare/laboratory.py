@@ -5,7 +5,8 @@ from __future__ import annotations
 import os
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from cluster.lab.bare.root import DISK_IMAGE, new_files
 from cluster.lab.bare.system import provide_system
 from cluster.lab.guests.guest import Guest
 from cluster.lab.guests.qemu import QemuGuest
-from cluster.lab.guests.uml import SmbGuest, UmlGuest, share_core_with, share_cores
+from cluster.lab.guests.uml import SmbGuest, UmlGuest, share_cores
 from cluster.lab.hosts import Hosts
 from cluster.lab.machines import Machine, MachineError, create_control_groups, limit_control_group
 from cluster.lab.topology import NEIGHBOUR
@@ -70,6 +71,9 @@ def guest_kind(*, qemu: bool, smb: bool = False) -> type[Guest]:
 class BareLaboratory(Hosts):
     """Hosts on which nothing is installed but Docker. systemd runs on each."""
 
+    #: The guests of `sharing_a_core`.
+    _together: tuple[str, ...] = ()
+
     @property
     def neighbour(self) -> Machine:
         """A machine on the hosts' link that has this machine's programs, and no h9s."""
@@ -87,7 +91,7 @@ class BareLaboratory(Hosts):
     def start_host(self, name: str) -> None:
         """Start a host and wait until Docker answers. Other services may still be starting."""
         self.start_machine(name)
-        share_cores(self._machines.values())
+        share_cores(self._machines.values(), self._together)
         is_guest = self.topology.host(name).guest
         deadline = _CLOCK.monotonic() + (_GUEST_BOOT_SECONDS if is_guest else _BOOT_SECONDS)
         # Looking again and again would slow a guest down.
@@ -106,14 +110,23 @@ class BareLaboratory(Hosts):
     def stop_host(self, name: str) -> bool:
         """Also gives a guest's core to the others."""
         ran = super().stop_host(name)
-        share_cores(self._machines.values())
+        share_cores(self._machines.values(), self._together)
         return ran
 
-    def share_core(self, name: str, partner: str) -> None:
-        """Let a guest that is about to go away take processor time only from `partner`, as far as this
-        machine has cores for the others. That lasts until the next host starts or stops."""
-        others = [machine for each, machine in self._machines.items() if each not in (name, partner)]
-        share_core_with(self.machine(name), self.machine(partner), others)
+    @contextmanager
+    def sharing_a_core(self, *names: str) -> Iterator[None]:
+        """If cores are short, these guests share one until the block ends, even while another one is off.
+
+        A guest that loses its power frees its core at once, and one that shuts down does not. With this, the
+        successors get the same processor time in both cases, as real machines do.
+        """
+        self._together = names
+        share_cores(self._machines.values(), self._together)
+        try:
+            yield
+        finally:
+            self._together = ()
+            share_cores(self._machines.values())
 
     def await_boot(self, name: str) -> None:
         """Wait until all enabled services of a host have started. Raises MachineError if one has failed."""

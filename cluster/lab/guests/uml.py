@@ -6,9 +6,10 @@ processor.
 
 from __future__ import annotations
 
+import itertools
 import os
 import threading
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -73,29 +74,22 @@ class SmbGuest(UmlGuest):
         return provide_kernel(smb=True)
 
 
-def share_cores(machines: Iterable[Machine]) -> None:
+def share_cores(machines: Iterable[Machine], together: Collection[str] = ()) -> None:
     """Give each running guest among these one core, and no core two guests while another has none.
 
-    A system call takes half the time if the kernel and its processes share one core.
+    A system call takes half the time if the kernel and its processes share one core. If this machine has
+    fewer cores than guests, those that are named in `together` always get one core between them.
     """
     cores = sorted(os.sched_getaffinity(0))
+    guests = [each for each in machines if isinstance(each, UmlGuest)]
+    if len(guests) <= len(cores):
+        together = ()
+    # The first core is for `together`. The other guests take the rest in turn, and then that one too.
+    turns = itertools.cycle([*cores[1:], cores[0]])
     with _SHARING:
-        running = [record for each in machines if isinstance(each, UmlGuest) and (record := each.record())]
-        for number, record in enumerate(running, 1):
-            _pin(record.pid, cores[number % len(cores)])
-
-
-def share_core_with(guest: Machine, partner: Machine, others: Iterable[Machine]) -> None:
-    """Give the cores to `partner` and `others` as if `guest` were off, and let it run on that of `partner`.
-
-    A guest that loses its power frees its core at once. One that shuts down needs a core for some more
-    seconds, which a real machine would not take from its successors.
-    """
-    share_cores([partner, *others])
-    own, partners = guest.record(), partner.record()
-    if isinstance(guest, UmlGuest) and own is not None and partners is not None:
-        with _SHARING:
-            _pin(own.pid, min(os.sched_getaffinity(partners.pid)))
+        for guest in guests:
+            if (record := guest.record()) is not None:
+                _pin(record.pid, cores[0] if guest.name in together else next(turns))
 
 
 def _pin(pid: int, core: int) -> None:

@@ -105,6 +105,20 @@ async def test_an_haproxy_that_cannot_start_does_not_delay_the_end_of_pods():
 
 
 @virtual
+async def test_an_haproxy_that_is_still_starting_does_not_delay_the_end_of_pods():
+    api = FakeApi()
+    client = new_client(api)
+    for one in (service(), site()):
+        await client.create(one)
+    revision = int((await client.create(slice_of(5))).metadata.resource_version)
+    async with ingress_machine(api, "n1") as balancer:
+        balancer.is_serving = False
+        balancer.may_start.clear()
+        await until(lambda: balancer.applied_revision >= revision)
+        assert not balancer.configurations
+
+
+@virtual
 async def test_a_refused_change_that_is_taken_back_ends_the_problem():
     api = FakeApi()
     client = new_client(api)

@@ -28,6 +28,8 @@ class FakeBalancer:
     def __init__(self) -> None:
         self.is_serving = True
         self.refusal = ""
+        self.may_start = asyncio.Event()
+        self.may_start.set()
         self.applied_revision = 0
         self.configurations = 0
         self.backends: dict[str, dict[str, str]] = {}
@@ -35,6 +37,7 @@ class FakeBalancer:
         self.on_disk: dict[str, dict[str, str]] = {}
 
     async def configure(self, files: Mapping[str, bytes]) -> None:
+        await self.may_start.wait()
         if self.refusal:
             raise HaproxyError(self.refusal)
         self.configurations += 1

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
@@ -104,7 +103,6 @@ class FiveStacks:
 
     async def reboot(self, name: str) -> Outage:
         """Shut a machine down in order, and bring it back when all services answer."""
-        self._cluster.lab.share_core(name, self._least_heir(name))
         return await self._without(name, self._cluster.lab.power_off)
 
     def services_on(self, name: str) -> set[tuple[str, str]]:
@@ -195,15 +193,6 @@ class FiveStacks:
             each: max(0.0, recorder.longest_pause(begin) - _interval(each) / 2)
             for each, recorder in self.recorders.items()
         }
-
-    def _least_heir(self, name: str) -> str:
-        """Return the other guest that would take over the fewest volumes of this one."""
-        inherited: Counter[str] = Counter()
-        for volume in self.volumes.items():
-            if volume.status.primary == name:
-                inherited.update(copy.node_name for copy in volume.status.copies)
-        others = [each for each in self._cluster.guests if each != name]
-        return min(others, key=lambda each: inherited[each])
 
     async def _check_version(self, pod: Pod) -> None:
         stack, service = _service_of(pod)

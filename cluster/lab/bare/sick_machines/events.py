@@ -43,10 +43,18 @@ def power_cut(shop: Shop) -> AbstractContextManager[Harm]:
 
 
 def shutdown(shop: Shop) -> AbstractContextManager[Harm]:
-    """The database's machine shuts down in order."""
-    places = shop.gather()
-    shop.cluster.lab.share_core(places.primary, places.third)
-    return _during(shop, places.primary, faults.shut_down(shop.cluster, places.primary))
+    """The database's machine shuts down in order. Its successor has a core to itself, as in a power cut."""
+    places, cluster = shop.gather(), shop.cluster
+
+    @contextmanager
+    def shut_down() -> Iterator[None]:
+        with (
+            cluster.lab.sharing_a_core(places.primary, places.third),
+            faults.shut_down(cluster, places.primary),
+        ):
+            yield
+
+    return _during(shop, places.primary, shut_down())
 
 
 def update(shop: Shop) -> AbstractContextManager[Harm]:
