@@ -20,11 +20,7 @@ _REBOOT = "five stacks: shutdown, until every stack answers"
 
 
 async def measure_stacks(cluster: VolumeCluster) -> list[Result]:
-    """Take each machine away twice, with the same services on it. Two of the machines also lead Raft then.
-
-    Both other guests take over pods. They share one core in both events, so the guest that shuts down takes
-    no processor time from them, and the one that is cut gives them none.
-    """
+    """Take each machine away twice, with the same services on it. Two of the machines also lead Raft then."""
     begin = _CLOCK.monotonic()
     first, second, third = cluster.guests
     shutdowns: list[Outage] = []
@@ -33,12 +29,10 @@ async def measure_stacks(cluster: VolumeCluster) -> list[Result]:
         deployed = _CLOCK.monotonic() - begin
         for name, leader in ((first, first), (second, third), (third, third)):
             services = installation.services_on(name)
-            successors = [each for each in cluster.guests if each != name]
             for outages, take_away in ((shutdowns, installation.reboot), (cuts, installation.cut_power)):
                 await installation.make_leader(leader)
-                with cluster.lab.sharing_a_core(*successors):
-                    await asyncio.sleep(REST_SECONDS)
-                    outages.append(await take_away(name))
+                await asyncio.sleep(REST_SECONDS)
+                outages.append(await take_away(name))
                 await installation.bring_back(name, services)
         harm = await installation.harm()
     confirmed = sum(len(each.commits) for each in installation.recorders.values())

@@ -117,8 +117,8 @@ class BareLaboratory(Hosts):
     def sharing_a_core(self, *names: str) -> Iterator[None]:
         """If cores are short, these guests share one until the block ends, even while another one is off.
 
-        A guest that loses its power frees its core at once, and one that shuts down does not. With this, the
-        successors get the same processor time in both cases, as real machines do.
+        A guest that loses its power frees its core at once, and one that shuts down does not. With this, it
+        can be kept from taking processor time from its successor, which a real machine would not do.
         """
         self._together = names
         share_cores(self._machines.values(), self._together)

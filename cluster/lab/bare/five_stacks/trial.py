@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
@@ -103,7 +104,9 @@ class FiveStacks:
 
     async def reboot(self, name: str) -> Outage:
         """Shut a machine down in order, and bring it back when all services answer."""
-        return await self._without(name, self._cluster.lab.power_off)
+        # Putting both successors on one core would be no fairer: that overloads the control plane.
+        with self._cluster.lab.sharing_a_core(name, self._with_fewest_copies_of(name)):
+            return await self._without(name, self._cluster.lab.power_off)
 
     def services_on(self, name: str) -> set[tuple[str, str]]:
         """Return the stack and the name of each service that runs on this machine."""
@@ -193,6 +196,15 @@ class FiveStacks:
             each: max(0.0, recorder.longest_pause(begin) - _interval(each) / 2)
             for each, recorder in self.recorders.items()
         }
+
+    def _with_fewest_copies_of(self, name: str) -> str:
+        """Return the other guest that would take over the fewest volumes of this one."""
+        copies: Counter[str] = Counter()
+        for volume in self.volumes.items():
+            if volume.status.primary == name:
+                copies.update(copy.node_name for copy in volume.status.copies)
+        others = [each for each in self._cluster.guests if each != name]
+        return min(others, key=lambda each: copies[each])
 
     async def _check_version(self, pod: Pod) -> None:
         stack, service = _service_of(pod)
