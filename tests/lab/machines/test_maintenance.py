@@ -61,7 +61,8 @@ def test_a_drill_leaves_ssh_open_and_ends_without_h9s(lab):
 def test_doctors_command_ends_a_cut_and_the_drill_says_that_it_was_short(lab):
     name = holder(lab)
     shell(lab, f"howbectl drill {name} --yes --no-wait --duration 5m")
-    block_until(lambda: "h9s-maintenance" in shell(lab, "nft list tables", name))
+    # The table alone does not show that the cut has begun, because the machine tries its rules beforehand.
+    block_until(lambda: "expires" in shell(lab, "nft list table inet h9s-maintenance || true", name))
     shell(lab, advised(shell(lab, "! h9s doctor", name), "nft"), name)
     with pytest.raises(MachineError, match=rf"the cut of {name} ended after \d+ of 300 s"):
         shell(lab, "howbectl drill --status", name)
