@@ -54,9 +54,7 @@ async def addresses_given_up(
         await asyncio.sleep(_MOVE_SECONDS if held else 0)
     finally:
         if is_holding_back:
-            # The rules have ended by themselves, but an uninstallation must not leave their table.
-            with suppress(NftablesError):
-                await run_nft(cut.removal("inet"))
+            await _remove_rules()
 
 
 async def _hold_back_connections(addresses: frozenset[str]) -> bool:
@@ -67,6 +65,14 @@ async def _hold_back_connections(addresses: frozenset[str]) -> bool:
         logger.warning("requests may fail while the virtual addresses move: %s", error.message)
         return False
     return True
+
+
+async def _remove_rules() -> None:
+    """The rules have ended by themselves, but an uninstallation must not leave their table."""
+    try:
+        await run_nft(cut.removal("inet"))
+    except NftablesError as error:
+        logger.warning("the table %s of nftables stays until the reboot: %s", cut.TABLE, error.message)
 
 
 async def _finish_ingress_requests(layout: Layout) -> None:

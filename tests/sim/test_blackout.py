@@ -110,7 +110,9 @@ def test_a_write_that_the_survivors_disk_has_refused_is_in_the_copy_that_is_set_
     for seed in SEEDS:
         life = Life(seed, promotes=True)
         life.run(STORIES["survivor-disk"])
-        for data in (each for each in life.cluster.volumes if each.given_up):
+        for data in life.cluster.volumes:
+            if not data.given_up:
+                continue
             (disk,) = data.set_aside
             assert data.given_up <= disk.writes
             given_up += len(data.given_up)
