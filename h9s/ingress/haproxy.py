@@ -141,9 +141,9 @@ class Haproxy:
     @property
     def is_serving(self) -> bool:
         """Whether an HAProxy runs, also one that a killed howbe-ingress has left."""
-        return bool(running_haproxies(self._data_dir)) or (
-            self._process is not None and self._process.returncode is None
-        )
+        if self._process is not None and self._process.returncode is None:
+            return True
+        return bool(running_haproxies(self._data_dir))
 
     @property
     def master(self) -> int | None:
