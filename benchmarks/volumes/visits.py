@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from collections import Counter, defaultdict
 from collections.abc import Mapping
@@ -67,13 +68,18 @@ def measure_visits(shop: Shop, rounds: int) -> list[Result]:
 
 
 def measure_sick_machines(shop: Shop) -> list[Result]:
-    """Let each fault happen once. A pause after the fault was mended counts too."""
+    """Let each fault happen once. A pause after the fault was mended counts too.
+
+    If a pause is longer than promised, what the cluster did in that time is printed.
+    """
     results = []
     for title, event in _FAULTS.items():
         with event(shop) as harm:
             time.sleep(max(0.0, harm.begin + _FAULT_SECONDS - _CLOCK.monotonic()))
             shop.recorder.await_commits()
         pause = shop.recorder.longest_pause(harm.begin)
+        if pause > _PROMISED_SECONDS:
+            print(f"{title}:\n{shop.timeline.since(harm.begin)}", file=sys.stderr)
         results.append(at_most(f"{title}: longest pause of the database", pause, "s", _PROMISED_SECONDS))
     return [*results, _lost_rows("sick machines", shop)]
 
