@@ -43,18 +43,9 @@ def power_cut(shop: Shop) -> AbstractContextManager[Harm]:
 
 
 def shutdown(shop: Shop) -> AbstractContextManager[Harm]:
-    """The database's machine shuts down in order. Its successor has a core to itself, as in a power cut."""
-    places, cluster = shop.gather(), shop.cluster
-
-    @contextmanager
-    def shut_down() -> Iterator[None]:
-        with (
-            cluster.lab.sharing_a_core(places.primary, places.third),
-            faults.shut_down(cluster, places.primary),
-        ):
-            yield
-
-    return _during(shop, places.primary, shut_down())
+    """The database's machine shuts down in order."""
+    name = shop.gather().primary
+    return _failing_over(shop, faults.shut_down(shop.cluster, name))
 
 
 def update(shop: Shop) -> AbstractContextManager[Harm]:
@@ -95,7 +86,8 @@ def slight_loss(shop: Shop) -> AbstractContextManager[Harm]:
 
 def heavy_loss(shop: Shop) -> AbstractContextManager[Harm]:
     """The database's machine loses 20 % of its frames."""
-    return _dropping_at(shop, shop.gather().primary, faults.random_frames(20))
+    name = shop.gather().primary
+    return _failing_over(shop, faults.dropping(shop.cluster, name, faults.random_frames(20)))
 
 
 def delay(shop: Shop) -> AbstractContextManager[Harm]:
@@ -107,13 +99,13 @@ def delay(shop: Shop) -> AbstractContextManager[Harm]:
 def deafness(shop: Shop) -> AbstractContextManager[Harm]:
     """The database's machine hears nothing."""
     name = shop.gather().primary
-    return _during(shop, name, faults.dropping(shop.cluster, name, direction=Cut.TO))
+    return _failing_over(shop, faults.dropping(shop.cluster, name, direction=Cut.TO))
 
 
 def flapping_link(shop: Shop) -> AbstractContextManager[Harm]:
     """The link of the database's machine flaps every 10 s."""
     name = shop.gather().primary
-    return _during(shop, name, faults.flapping(shop.cluster, name))
+    return _failing_over(shop, faults.flapping(shop.cluster, name))
 
 
 def wrong_mtu_at_second_copy(shop: Shop) -> AbstractContextManager[Harm]:
@@ -126,7 +118,7 @@ def wrong_mtu_at_primary(shop: Shop) -> AbstractContextManager[Harm]:
     places = shop.gather()
     shop.move_controllers(places.second, places.third)
     shop.make_leader(places.third)
-    return _dropping_at(shop, places.primary, faults.LARGE_FRAMES)
+    return _failing_over(shop, faults.dropping(shop.cluster, places.primary, faults.LARGE_FRAMES))
 
 
 def wrong_mtu_at_controllers(shop: Shop) -> AbstractContextManager[Harm]:
@@ -134,7 +126,7 @@ def wrong_mtu_at_controllers(shop: Shop) -> AbstractContextManager[Harm]:
     places = shop.gather()
     shop.move_controllers(places.primary)
     shop.make_leader(places.primary)
-    return _dropping_at(shop, places.primary, faults.LARGE_FRAMES)
+    return _failing_over(shop, faults.dropping(shop.cluster, places.primary, faults.LARGE_FRAMES))
 
 
 # -- disks, memory, the processor and the clock
@@ -172,7 +164,7 @@ def frozen_leader(shop: Shop) -> AbstractContextManager[Harm]:
     """The database's machine is frozen while it leads Raft."""
     name = shop.gather().primary
     shop.make_leader(name)
-    return _during(shop, name, faults.frozen(shop.cluster, name))
+    return _failing_over(shop, faults.frozen(shop.cluster, name))
 
 
 def leaders_clock_ahead(shop: Shop) -> AbstractContextManager[Harm]:
@@ -192,6 +184,22 @@ def has_disk_pressure(node: Node) -> bool:
 
 def _dropping_at(shop: Shop, name: str, match: str) -> AbstractContextManager[Harm]:
     return _during(shop, name, faults.dropping(shop.cluster, name, match))
+
+
+def _failing_over(shop: Shop, fault: AbstractContextManager[None]) -> AbstractContextManager[Harm]:
+    """Apply a fault that makes the database leave its machine, while its successor has a core to itself.
+
+    A guest that loses its power frees its core. A sick one would keep it, and with two cores, the other two
+    guests might then have to start all pods on one.
+    """
+    places = shop.places()
+
+    @contextmanager
+    def with_a_core_for_the_successor() -> Iterator[None]:
+        with shop.cluster.lab.sharing_a_core(places.primary, places.third), fault:
+            yield
+
+    return _during(shop, places.primary, with_a_core_for_the_successor())
 
 
 def _shifted_at_leader(shop: Shop, *, hours: int) -> AbstractContextManager[Harm]:
