@@ -20,20 +20,24 @@ _REBOOT = "five stacks: shutdown, until every stack answers"
 
 
 async def measure_stacks(cluster: VolumeCluster) -> list[Result]:
-    """Take each machine away twice, with the same services on it. Two of the machines also lead Raft then."""
+    """Take each machine away twice, with the same services on it. Two of the machines also lead Raft then.
+
+    All services of that machine have the same successor. On a computer with two cores, the successor can then
+    have a core to itself in both events, while the machine that shuts down shares one with the third guest.
+    """
     begin = _CLOCK.monotonic()
     first, second, third = cluster.guests
+    rounds = ((first, second, first), (second, third, first), (third, first, third))
     shutdowns: list[Outage] = []
     cuts: list[Outage] = []
     async with five_stacks(cluster) as installation:
         deployed = _CLOCK.monotonic() - begin
-        for name, leader in ((first, first), (second, third), (third, third)):
-            services = installation.services_on(name)
+        for name, successor, leader in rounds:
             for outages, take_away in ((shutdowns, installation.reboot), (cuts, installation.cut_power)):
+                await installation.gather(name, successor)
                 await installation.make_leader(leader)
                 await asyncio.sleep(REST_SECONDS)
                 outages.append(await take_away(name))
-                await installation.bring_back(name, services)
         harm = await installation.harm()
     confirmed = sum(len(each.commits) for each in installation.recorders.values())
     return [

@@ -112,19 +112,12 @@ class FiveStacks:
         """Return the stack and the name of each service that runs on this machine."""
         return {_service_of(pod) for pod in self._running() if pod.spec.node_name == name}
 
-    async def bring_back(self, name: str, services: set[tuple[str, str]]) -> None:
-        """Move services to a machine that has a copy of their volumes."""
-        others = " ".join(each for each in self._cluster.guests if each != name)
-        await self._howbectl(f"cordon {others}")
-        deletions = [
-            self._howbectl(f"delete pod -n {pod.metadata.namespace} {pod.metadata.name}")
-            for pod in self._running()
-            if _service_of(pod) in services
-        ]
-        await asyncio.gather(*deletions)
-        await self._until(lambda: "" if services <= self.services_on(name) else f"{services} on {name}")
-        await self._howbectl(f"uncordon {others}")
-        await self.await_whole()
+    async def gather(self, name: str, successor: str) -> None:
+        """Let a machine run exactly those services whose volumes have their other copy on `successor`."""
+        (third,) = set(self._cluster.guests) - {name, successor}
+        wanted = {_service_of(pod) for pod in self._running() if self._homes_of(pod) == {name, successor}}
+        await self._move(self.services_on(name) - wanted, third)
+        await self._move(wanted - self.services_on(name), name)
 
     async def await_whole(self) -> None:
         """Wait until all nodes and services are ready, and every volume has two current copies."""
@@ -196,6 +189,29 @@ class FiveStacks:
             each: max(0.0, recorder.longest_pause(begin) - _interval(each) / 2)
             for each, recorder in self.recorders.items()
         }
+
+    async def _move(self, services: set[tuple[str, str]], name: str) -> None:
+        """Move services to a machine that has a copy of their volumes."""
+        others = " ".join(each for each in self._cluster.guests if each != name)
+        await self._howbectl(f"cordon {others}")
+        deletions = [
+            self._howbectl(f"delete pod -n {pod.metadata.namespace} {pod.metadata.name}")
+            for pod in self._running()
+            if _service_of(pod) in services
+        ]
+        await asyncio.gather(*deletions)
+        await self._until(lambda: "" if services <= self.services_on(name) else f"{services} on {name}")
+        await self._howbectl(f"uncordon {others}")
+        await self.await_whole()
+
+    def _homes_of(self, pod: Pod) -> set[str]:
+        """Return the machines that have copies of a pod's volumes."""
+        claims = {each.persistent_volume_claim.claim_name for each in pod.spec.volumes}
+        homes: set[str] = set()
+        for volume in self.volumes.items():
+            if volume.spec.claim_namespace == pod.metadata.namespace and volume.spec.claim_name in claims:
+                homes.update(copy.node_name for copy in volume.status.copies)
+        return homes
 
     def _with_fewest_copies_of(self, name: str) -> str:
         """Return the other guest that would take over the fewest volumes of this one."""
