@@ -14,13 +14,13 @@ from cluster.slowness import scaled
 from tests.e2e.support import until
 
 _LIST_NODES = """
-import base64, http.client, json, os, ssl, sys
+import base64, http.client, json, ssl, sys, tempfile
 config = json.load(sys.stdin)
 cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
 tls = ssl.create_default_context(cadata=base64.b64decode(cluster["certificate-authority-data"]).decode())
-pair = os.memfd_create("pair")
-os.write(pair, base64.b64decode(user["client-certificate-data"]) + base64.b64decode(user["client-key-data"]))
-tls.load_cert_chain(f"/proc/self/fd/{pair}")
+with tempfile.NamedTemporaryFile(buffering=0) as pair:
+    pair.write(base64.b64decode(user["client-certificate-data"]) + base64.b64decode(user["client-key-data"]))
+    tls.load_cert_chain(pair.name)
 address = cluster["server"].removeprefix("https://")
 connection = http.client.HTTPSConnection(address, context=tls, timeout=float(sys.argv[1]))
 connection.request("GET", "/api/v1/nodes")
