@@ -213,8 +213,8 @@ def without_retired(record: ReplicatedVolume, gone: VolumeCopy) -> ReplicatedVol
 def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVolume:
     """Record that a person gives up all writes that the copy on this node lacks.
 
-    The copy may be a retired one. If both copies are recorded as current, nobody knows whether any write is
-    given up, so the other one is set aside instead of removed.
+    The copy may be a retired one. If it is recorded as current, nobody knows whether any write is given up,
+    so its peer is set aside instead of removed. By rule 4, that includes a stale peer.
 
     Raises RefusedError if the node has no copy that ever had the data.
     """
@@ -225,8 +225,9 @@ def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> Rep
     if chosen is None:
         raise RefusedError(f"node {node!r} has no copy that ever had the data")
     everything.remove(chosen)
+    peer = peer_of(changed, node) if chosen.state == CURRENT else None
     for other in everything:
-        if chosen.state == other.state == CURRENT:
+        if other == peer and not other.failure:
             other.failure, other.outlived = ROLLED_BACK, True
         _make_stale(changed, other, now)
     chosen.state = CURRENT

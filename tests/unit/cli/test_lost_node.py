@@ -250,3 +250,9 @@ def test_the_other_copy_is_set_aside_if_both_were_current(cluster, howbectl, rec
     assert f"The copy on n1 (Current) will be {fate}" in howbectl(f"{COMMAND} --yes").stderr
     (retired,) = cluster.stored(ReplicatedVolume, "a").status.retired
     assert (retired.failure == records.ROLLED_BACK) == retired.outlived == (fate == "set aside")
+
+
+def test_a_stale_copy_that_may_have_caught_up_is_set_aside_too():
+    record = records.with_link(resyncing_record(), "Open")
+    (retired,) = records.promoted_by_hand(record, "n1", EARLIER).status.retired
+    assert (retired.node_name, retired.failure, retired.outlived) == ("n2", records.ROLLED_BACK, True)
