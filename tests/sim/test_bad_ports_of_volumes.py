@@ -72,3 +72,23 @@ def test_a_primary_with_a_bad_port_and_the_only_current_copy_stays_in_service(se
     assert longest_pause(life, MINUTE) < 30
     assert longest_pause(life, 3 * MINUTE) < 15
     assert current_nodes(life.world.records["v0"]) == [primary]
+
+
+def await_link(life, link):
+    for _ in range(10 * MINUTE):
+        if life.world.records["v0"].status.link == link:
+            return
+        life.world.advance()
+    pytest.fail(f"the link does not become {link}")
+
+
+@pytest.mark.parametrize("fault", [LOSS, LARGE_FRAMES])
+def test_a_rebooted_primary_proves_itself_with_a_stale_peer_whose_port_is_bad(fault):
+    for seed in SEEDS:
+        life, _, _ = settled(seed)
+        life.tell("power:1:60 30")
+        # The peer returns, and has not caught up when the primary loses its power.
+        await_link(life, "Closed")
+        await_link(life, "Open")
+        life.tell(f"power:0:60 {fault}:1:9000 70")
+        assert life.writes()

@@ -196,6 +196,15 @@ def may_need_retired(record: ReplicatedVolume) -> bool:
     return len(status.copies) == 1 and status.link != CLOSED and bool(status.retired)
 
 
+def needs_peer(record: ReplicatedVolume) -> bool:
+    """Return whether the primary was attached anew before it had closed the link, going by its last report.
+    Only a connection to its peer can then prove that it is current."""
+    primary = copy_on(record, record.status.primary)
+    if primary is None or record.status.link == CLOSED:
+        return False
+    return primary.attachment != primary.report.attachment
+
+
 def recalled(record: ReplicatedVolume) -> ReplicatedVolume:
     """Make the copy that was retired last the peer again, so that the primary can prove itself."""
     changed = next_epoch(record)

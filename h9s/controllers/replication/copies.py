@@ -75,9 +75,11 @@ def _next_with_primary(
         return records.recalled(record)
 
     # Close the link to a stale peer that is away, so that the primary starts by itself after a reboot.
-    is_peer_gone = peer is not None and peer.state != CURRENT and _is_away(observed, peer.node_name)
-    if is_peer_gone and status.link == OPEN:
-        return records.with_link(record, CLOSING)
+    # A primary that needs its peer keeps one with a bad network, since even a poor connection may do.
+    if peer is not None and peer.state != CURRENT and status.link == OPEN:
+        may_prove_primary = records.needs_peer(record) and not observed.is_silent(peer.node_name)
+        if _is_away(observed, peer.node_name) and not may_prove_primary:
+            return records.with_link(record, CLOSING)
 
     # A copy that is away may only need a new address, so addresses come before replacements.
     readdressed = _with_addresses(observed)

@@ -513,7 +513,7 @@ def _follow(seen: Observed, record: ReplicatedVolume, own: VolumeCopy, group: Se
     if seen.files and seen.files.size_bytes < record.status.size_bytes:
         return None
     # The primary would not connect to a node that is given up, and is better off with a closed link.
-    if record.status.link != OPEN and seen.node in seen.paths.given_up:
+    if record.status.link != OPEN and seen.node in seen.paths.given_up and not records.needs_peer(record):
         return None
     # The record must stop saying that the primary is alone before this copy can get any write.
     if record.status.link != OPEN and record.status.primary in current_nodes(record):
