@@ -92,7 +92,7 @@ def decide_drain(state: DrainState, uids: Collection[str], options: DrainOptions
     if leaving and is_behind_bad_paths(state.node):
         # A drain is the advice for such a node, so it must end although the node reports nothing.
         warnings.append(f"the network of {name} is bad, so the drain does not wait for its pods to stop")
-        leaving = tuple(pod for pod in leaving if not pod.metadata.HasField("deletion_timestamp"))
+        leaving = tuple(pod for pod in leaving if not _is_left_stopping(pod, state.node))
     if leaving:
         return DrainStep(leaving=leaving, warnings=warnings)
     for records, fate in ((copies.spared, "have one copy"), (copies.last, "cannot be used")):
@@ -103,6 +103,11 @@ def decide_drain(state: DrainState, uids: Collection[str], options: DrainOptions
     # If the volumes could not be checked, the guard stays, and holds up other drains.
     guard = None if copies.warning else next(filter(is_drain_guard, state.pods), None)
     return DrainStep(guard=guard, warnings=warnings)
+
+
+def _is_left_stopping(pod: Pod, node: Node) -> bool:
+    """Return whether the pod is deleted, on a node that may never report its end."""
+    return pod.metadata.HasField("deletion_timestamp") and is_behind_bad_paths(node)
 
 
 def _last_copy_refusal(name: str, copies: Copies, options: DrainOptions) -> str:
@@ -120,7 +125,8 @@ def _claims_switching_over(state: DrainState) -> str:
     their primary on it."""
     used: set[tuple[str, str]] = set()
     for pod in state.pods:
-        used.update((pod.metadata.namespace, claim) for claim in storage.claim_names(pod))
+        if not _is_left_stopping(pod, state.node):
+            used.update((pod.metadata.namespace, claim) for claim in storage.claim_names(pod))
     return claims_of(
         each
         for each in state.copies.spared

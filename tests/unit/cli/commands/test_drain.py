@@ -184,6 +184,20 @@ def test_volumes_switch_over_before_the_node_counts_as_drained(
     assert "while n1 is off, these claims have one copy: default/db" in result.stderr
 
 
+def test_the_volume_of_a_pod_whose_end_is_not_awaited_still_has_to_switch_over(cluster, howbectl):
+    sick = core_pb2.Node(metadata={"name": "n1"})
+    sick.status.conditions.add(type="Ready", status="False", reason="BadNetwork")
+    sick.status.conditions.add(type="NetworkPathsImpaired", status="True", reason="LargePacketsLost")
+    database = owned("db")
+    database.metadata.deletion_timestamp.seconds = 1
+    database.spec.volumes.add(name="data").persistent_volume_claim.claim_name = "db"
+    for each in (sick, ready_node("n2"), current_record(), database):
+        cluster.put(each)
+    assert "timed out waiting for replicated volumes" in howbectl("drain n1 --timeout 500ms").stderr
+    cluster.put(current_record(primary="n2"))
+    assert howbectl("drain n1").lines[-1] == "node/n1 drained"
+
+
 def test_the_volume_of_a_pod_that_stays_is_not_awaited(cluster: FakeCluster, howbectl: Howbectl) -> None:
     agent = owned("agent", kind="DaemonSet")
     agent.spec.volumes.add(name="data").persistent_volume_claim.claim_name = "db"
