@@ -23,7 +23,7 @@ DEAF = "Deaf"
 
 #: The states of a path that its node reports to the leader without delay.
 BAD_STATES = (NetworkPath.LOSSY, NetworkPath.LARGE_LOST, NetworkPath.DEAF)
-#: A node that was lost for its paths returns when none of them has been bad for this long.
+#: A node that was lost for its paths returns when it has had a good one for this long.
 RECOVERY_SECONDS = 60.0
 #: It takes this many neighbours to tell which end of a path is at fault.
 WITNESSES = 2

@@ -55,7 +55,7 @@ class Impairment(NamedTuple):
 
 def impairments(reports: Reports) -> dict[str, Impairment]:
     """Return what is wrong, by node. A node whose bad paths are all the fault of others is left out."""
-    has_good_path = _with_good_path(reports)
+    has_good_path = with_good_path(reports)
     bad_paths: dict[str, list[tuple[str, NetworkPath]]] = defaultdict(list)
     for reporter, reported in reports.items():
         for path in reported:
@@ -68,7 +68,7 @@ def impairments(reports: Reports) -> dict[str, Impairment]:
     return {name: _impairment(name, found, has_good_path) for name, found in bad_paths.items()}
 
 
-def _with_good_path(reports: Reports) -> set[str]:
+def with_good_path(reports: Reports) -> set[str]:
     """Return the nodes at either end of a good path."""
     found: set[str] = set()
     for reporter, reported in reports.items():
@@ -99,7 +99,7 @@ def witnesses(name: str, reports: Reports) -> set[str]:
         for path in reported:
             if name in (reporter, path.peer) and _is_severe(path):
                 found.add(path.peer if reporter == name else reporter)
-    return found & _with_good_path(reports)
+    return found & with_good_path(reports)
 
 
 def _is_severe(path: NetworkPath) -> bool:

@@ -5,7 +5,7 @@ most one node is given up at a time, since several of them point to the network 
 is given up unless another one can take its pods.
 
 Both the warning and the giving up end only when the node's paths have been good for a while. So a fault that
-comes and goes moves the pods once, and costs few writes.
+comes and goes moves the pods once, and costs few writes. For the giving up to end, one good path is enough.
 """
 
 from __future__ import annotations
@@ -81,8 +81,8 @@ class PathHealth:
         self._troubles: dict[str, _Trouble] = {}
         #: The name of the node that is given up, or "".
         self._given_up = ""
-        #: When that node was last to blame. A bad path that is not its fault does not keep it out.
-        self._blamed_at = 0.0
+        #: When that node last had bad paths and no good one.
+        self._cut_off_at = 0.0
         self._has_read_stored = False
 
     @property
@@ -128,9 +128,12 @@ class PathHealth:
             if now - time > _REPORT_SECONDS or name not in self._stored:
                 del self._reports[name]
         reports = {name: reported for name, (_, reported) in self._reports.items()}
-        for name, finding in path_faults.impairments(reports).items():
+        findings = path_faults.impairments(reports)
+        for name, finding in findings.items():
             if name in self._stored:
                 self._note(name, finding, now)
+        if self._given_up in findings and self._given_up not in path_faults.with_good_path(reports):
+            self._cut_off_at = now
         for name, trouble in list(self._troubles.items()):
             if now - trouble.seen_at >= paths.RECOVERY_SECONDS or self._is_not_deaf(name, trouble):
                 del self._troubles[name]
@@ -176,14 +179,12 @@ class PathHealth:
             if stored.condition is not None or stored.ready_reason == BAD_NETWORK:
                 self._troubles[name] = _Trouble(now, stored.condition)
             if stored.ready_reason == BAD_NETWORK:
-                self._given_up, self._blamed_at = name, now
+                self._given_up, self._cut_off_at = name, now
 
     def _note(self, name: str, finding: Impairment, now: float) -> None:
         trouble = self._troubles.setdefault(name, _Trouble(now))
         has_paused = now - trouble.seen_at > _REPORT_SECONDS
         trouble.seen_at = now
-        if name == self._given_up and finding.is_to_blame:
-            self._blamed_at = now
         before, trouble.finding = trouble.finding, finding
         if before is None or before._replace(loss_percent=finding.loss_percent) != finding:
             trouble.finding_since, trouble.is_told = now, False
@@ -213,7 +214,7 @@ class PathHealth:
         return paths.neighbours(name, [each for each, stored in self._stored.items() if stored.has_probe])
 
     def _choose_given_up(self, now: float) -> None:
-        is_over = self._given_up not in self._troubles or now - self._blamed_at >= paths.RECOVERY_SECONDS
+        is_over = self._given_up not in self._troubles or now - self._cut_off_at >= paths.RECOVERY_SECONDS
         if is_over or not self._can_do_without(self._given_up):
             self._given_up = ""
         unfit = [name for name, trouble in self._troubles.items() if trouble.unfit_since is not None]
@@ -224,7 +225,7 @@ class PathHealth:
         assert trouble.unfit_since is not None
         is_loss = trouble.finding.reason == paths.PACKET_LOSS
         if now - trouble.unfit_since >= (_CONFIRM_LOSS_SECONDS if is_loss else _CONFIRM_SECONDS):
-            self._given_up, self._blamed_at = unfit[0], now
+            self._given_up, self._cut_off_at = unfit[0], now
             _tell(trouble)
 
     def _can_do_without(self, name: str) -> bool:

@@ -225,6 +225,18 @@ async def test_a_node_returns_although_a_single_path_stays_bad(made):
     assert made.reasons("Ready") == {}
 
 
+@machines(3)
+async def test_a_node_without_a_good_path_stays_out_when_a_witness_is_lost(made):
+    await made.run(7, LARGE_LOST, at={"n3"})
+    made.silent = {"n2"}
+    report = PathReport(node_name="n1")
+    report.paths.add(peer="n3", **LARGE_LOST)
+    for _ in range(90):
+        made.monitor.report_paths(report)
+        await made.run(1)
+    assert made.reasons("Ready")["n3"] == "BadNetwork"
+
+
 @machines(20)
 async def test_a_node_cannot_accuse_those_that_it_does_not_measure(made):
     report = PathReport(node_name="n5")
