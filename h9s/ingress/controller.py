@@ -156,8 +156,10 @@ class Controller:
         self._reset()
         self._tracker.changed.set()
 
-    def hosts_in_service(self) -> set[str]:
-        """Return the addresses to which the running HAProxy sends new requests."""
+    def hosts_in_service(self) -> set[str] | None:
+        """Return the addresses to which the running HAProxy sends new requests, or None if not known."""
+        if self._structure is None:
+            return None
         hosts = set[str]()
         for slots in self._running.values():
             hosts.update(address.host for address in slots.addresses if address is not None)

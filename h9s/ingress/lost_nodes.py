@@ -44,7 +44,7 @@ class LostNodes:
         self,
         own_node: str,
         describe_requests: Callable[[], Awaitable[str]],
-        hosts_in_service: Callable[[], Collection[str]],
+        hosts_in_service: Callable[[], Collection[str] | None],
         abort_connections: Callable[[Collection[int], Callable[[IPv4Address], bool]], int],
     ) -> None:
         self._own_node = own_node
@@ -86,6 +86,8 @@ class LostNodes:
         # A pod that cannot move may stay in service, and still answer. The connections to all other pods get
         # no further requests, so what HAProxy says of them below stays true.
         in_service = self._hosts_in_service()
+        if in_service is None:
+            return
 
         def is_gone(peer: IPv4Address) -> bool:
             return str(peer) not in in_service and any(peer in pods for pods in ranges)

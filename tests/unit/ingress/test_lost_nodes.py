@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from ipaddress import IPv4Address
+from unittest.mock import AsyncMock, Mock
 
 from h9s._pb.core_pb2 import Node
 from h9s.api.cluster import components
@@ -48,3 +49,16 @@ async def test_connections_are_aborted_only_to_the_withdrawn_pods_of_another_nod
     await until(lambda: len(aborted) >= 2)
     await cancel_and_wait(task)
     assert aborted == ["10.244.5.2"] * 2
+
+
+async def test_nothing_is_aborted_while_it_is_not_known_which_pods_get_requests():
+    hosts_in_service, describe_requests, abort = Mock(return_value=None), AsyncMock(return_value=""), Mock()
+    lost = LostNodes("n0", describe_requests, hosts_in_service, abort)
+    lost.node_changed(
+        node_with_reason(1, components.HOWBELET_READY), node_with_reason(1, components.BAD_NETWORK)
+    )
+    task = asyncio.create_task(lost.run())
+    await until(lambda: hosts_in_service.called)
+    await cancel_and_wait(task)
+    assert not describe_requests.called
+    assert not abort.called
