@@ -116,6 +116,7 @@ class FiveStacks:
         """Let a machine run exactly those services whose volumes have their other copy on `successor`."""
         (third,) = set(self._cluster.guests) - {name, successor}
         wanted = {_service_of(pod) for pod in self._running() if self._homes_of(pod) == {name, successor}}
+        assert wanted, f"no volume has its copies on {name} and {successor}"
         await self._move(self.services_on(name) - wanted, third)
         await self._move(wanted - self.services_on(name), name)
 
