@@ -185,7 +185,8 @@ def test_volumes_switch_over_before_the_node_counts_as_drained(
 
 
 def test_the_volume_of_a_pod_whose_end_is_not_awaited_still_has_to_switch_over(cluster, howbectl):
-    sick = core_pb2.Node(metadata={"name": "n1"})
+    sick = core_pb2.Node()
+    sick.metadata.name = "n1"
     sick.status.conditions.add(type="Ready", status="False", reason="BadNetwork")
     sick.status.conditions.add(type="NetworkPathsImpaired", status="True", reason="LargePacketsLost")
     database = owned("db")
