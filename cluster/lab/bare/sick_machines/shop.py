@@ -30,6 +30,8 @@ _SINGLE = ("db", "web", "solo")
 _POD_COUNT = len(_SINGLE) + 2
 _VOLUME_COUNT = 2
 _COMMIT_INTERVAL = 0.2
+#: What a howbelet logs when its first test of the pod network has passed.
+_PATHS_WORK = "full-size packets pass between pods"
 
 
 class Places(NamedTuple):
@@ -164,8 +166,7 @@ class Shop:
         def is_there() -> bool:
             holder = self.controllers()
             if holder and holder not in wanted:
-                self.cluster.shell(holder, "systemctl restart h9s")
-                self.await_whole()
+                self._restart(holder)
             return holder in wanted
 
         self.until(f"the controllers on {' or '.join(wanted)}", is_there)
@@ -205,6 +206,17 @@ class Shop:
 
         self.until("ready nodes and pods, and two copies of each volume", is_whole)
         self.await_answers()
+
+    def _restart(self, name: str) -> None:
+        """Restart h9s on a machine, and wait until its howbelet has tried the pod network again.
+
+        The node stays ready meanwhile. A fault that began before that would be a second one.
+        """
+        self.cluster.shell(name, "systemctl restart h9s")
+        run = self.cluster.shell(name, "systemctl show --value --property InvocationID h9s").strip()
+        script = f"journalctl --no-pager _SYSTEMD_INVOCATION_ID={run}"
+        self.until(f"the restart of {name}", lambda: _PATHS_WORK in self.cluster.shell(name, script))
+        self.await_whole()
 
     def _runs_all_on(self, name: str) -> bool:
         return [pod.spec.node_name for pod in self.ready_pods(*_SINGLE)] == [name] * len(_SINGLE)
