@@ -110,6 +110,8 @@ def test_the_socket_outlives_restarts_and_the_majority(site):
 
     for each in others:
         site.run("systemctl start h9s", on=each)
+    # `systemctl start` returns before the servers have elected a leader.
+    site.run("until howbectl get nodes; do sleep 0.5; done")
     site.run(f"cd docs; {DEPLOY}")
     await_equal(lambda: site.ask("docs", "-u", "ann:made-up", scheme="https"), (200, "admin"))
     assert site.pods("proxy")[0]["status"]["containerStatuses"][0]["containerID"] == before
