@@ -106,6 +106,7 @@ nav:
       - storage/snapshots.md
       - storage/move-a-volume.md
       - storage/network-shares.md
+      - storage/external-provisioners.md
       - storage/drbd.md
       - storage/blackouts.md
       - storage/read-a-copy.md

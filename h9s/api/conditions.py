@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 #: The reason and the message of PodScheduled while a pod has scheduling gates.
 GATED = "SchedulingGated"
 GATED_MESSAGE = "Scheduling is blocked due to non-empty scheduling gates"
+#: The reason of PodScheduled while an external provisioner creates a volume for the pod's nominated node.
+WAITING_FOR_VOLUME = "WaitingForVolume"
 
 
 def get(conditions: Iterable[meta_pb2.Condition], type: str) -> meta_pb2.Condition | None:  # noqa: A002

@@ -31,7 +31,7 @@ from h9s.api.rules.jobs import JOB_UID_LABELS
 from h9s.api.stacks import docker_view
 from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, CLIENT_ADDRESS_OPTIONAL, ROUTING_LABEL
 from h9s.api.stacks.stack_volumes import is_helper, may_hold_data
-from h9s.api.volumes import host_folders, smb, storage
+from h9s.api.volumes import external, host_folders, smb, storage
 from h9s.api.workloads import pods
 from h9s.backups import helm, isolation, stack_histories
 from h9s.backups.inventory import is_provisioned
@@ -53,6 +53,7 @@ _HELM_NAMESPACE = "meta.helm.sh/release-namespace"
 BINDING = (
     *(storage.BIND_COMPLETED, storage.BOUND_BY_CONTROLLER, storage.SELECTED_NODE),
     *(storage.RESTORED_VOLUME, storage.MOVED_TO_CLASS),
+    *external.PROVISIONER_ANNOTATIONS,
 )
 
 

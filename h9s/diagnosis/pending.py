@@ -10,6 +10,7 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.details import Details, Fault
 from h9s.api.objects import controller_of
 from h9s.api.stacks import stack_labels
+from h9s.api.volumes import external
 from h9s.api.volumes.storage import claim_names
 from h9s.api.workloads import pods
 from h9s.diagnosis import messages, writers
@@ -41,6 +42,9 @@ def of_pending(pod: Pod, snapshot: Snapshot) -> Verdict:
         return Verdict(
             "idle", "Gated", cause, f"wait for whoever set the gate, or remove it: {command('edit', pod)}"
         )
+    if external.waits_for_volume(pod):
+        waiting = Verdict("busy", "Pending", f"it is {pods.unscheduled_message(pod)}")
+        return claim_in_the_way(pod, snapshot) or waiting
     if node := pod.status.nominated_node_name:
         cause = f"pods with a lower priority are being preempted to make room for it on {node}"
         return Verdict("busy", "Pending", cause, "wait until they have stopped")

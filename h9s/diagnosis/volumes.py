@@ -16,7 +16,7 @@ from h9s.api.backups import backups, restore_steps
 from h9s.api.details import Details, Fault
 from h9s.api.nodes.heartbeats import GIVE_UP_SECONDS, is_machine_up, lost_for_good_time
 from h9s.api.objects import controller_of
-from h9s.api.volumes import blackouts, replication, replication_records, snapshot_groups, storage
+from h9s.api.volumes import blackouts, external, replication, replication_records, snapshot_groups, storage
 from h9s.api.volumes.last_copies import ready_names
 from h9s.diagnosis import messages
 from h9s.diagnosis.full_volumes import with_fullness
@@ -100,6 +100,8 @@ def _of_pending_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdi
         waits_for_pod = storage_class is not None and storage.waits_for_first_consumer(storage_class)
     if waits_for_pod:
         return Verdict("idle", "Waiting", "it gets its volume when a pod that uses it is scheduled")
+    if provisioner := external.awaited_provisioner(claim):
+        step = f"check that the provisioner {provisioner} is installed and runs, and read its log"
     if events and events[0].type == "Warning":
         if (details := Details.of_event(events[0])).fault == Fault.QUOTA_EXCEEDED:
             message, step = messages.refusal(message, details, claim)
@@ -187,6 +189,9 @@ def of_volume(volume: PersistentVolume, snapshot: Snapshot) -> Verdict:
         and (record := snapshot.get(ReplicatedVolume, "", volume.metadata.name))
     ):
         return of_replicated(record, snapshot)
+    if phase == "Released" and external.is_deleted_by_provisioner(volume):
+        provisioner = volume.metadata.annotations[storage.PROVISIONED_BY]
+        return Verdict("idle", phase, f"its claim is gone, and the provisioner {provisioner} is to delete it")
     if phase == "Released":
         return Verdict("idle", phase, "its claim is gone, and its data is kept")
     if phase == "Failed":

@@ -5,7 +5,7 @@ assumed to be on its node from the moment that this is decided, so that no two r
 resources. It stays assumed until it is seen with a node or deleted, or its binding has failed.
 
 A pod that waits for its victims to end holds room on its nominated node in the same way, but gives it up
-while pods of higher priority have their turn.
+while pods of higher priority have their turn. So does a pod that waits for an external provisioner.
 
 A *round* is one call of `schedule`, in which each pod of a batch has one *turn*. In a pod's turn, `states`
 holds what each plugin has worked out about the pod in advance.
@@ -24,6 +24,7 @@ from h9s._pb.image_pins_pb2 import StandbyImageSet
 from h9s._pb.image_pulls_pb2 import ImagePull
 from h9s.api.conditions import GATED_MESSAGE
 from h9s.api.objects import Key, key_of
+from h9s.api.volumes import external
 from h9s.api.workloads import pods
 from h9s.api.workloads.shutdowns import is_shutting_down
 from h9s.placement.cluster import Cluster, ObservedPod, observed_pod
@@ -58,6 +59,16 @@ class Binding(NamedTuple):
     node: core_pb2.Node
     claim_bindings: tuple[ClaimBinding, ...] = ()
 
+    @property
+    def awaited_volumes(self) -> str:
+        """The pod's message while external provisioners create its volumes, or "" if it needs none."""
+        return "; ".join(
+            f"waiting for the provisioner {each.external_provisioner} to create the volume of claim "
+            f"{each.claim.metadata.name} for node {self.node.metadata.name}"
+            for each in self.claim_bindings
+            if each.external_provisioner
+        )
+
 
 class SchedulingCycle(NamedTuple):
     """The decisions of one round. `gated` are the pods with scheduling gates whose condition does not say
@@ -68,6 +79,8 @@ class SchedulingCycle(NamedTuple):
     gated: list[core_pb2.Pod]
     #: The nominations of those unschedulable pods for which room is being made.
     nominations: Mapping[Key, Nomination] = MappingProxyType({})
+    #: The pods that are only nominated for their node, because they wait for external provisioners.
+    provisionings: tuple[Binding, ...] = ()
 
 
 @dataclass
@@ -227,6 +240,7 @@ class SchedulingState:
         that have waited longest. Those that get a node are assumed; the others wait for a change."""
         queue = self._queue()
         nominations: dict[Key, Nomination] = {}
+        provisionings: list[Binding] = []
         cycle = SchedulingCycle([], [], list(self._gated.values()), nominations)
         self._gated.clear()
         volumes = self._volume_binding({key: pending.observed for key, pending in queue})
@@ -244,12 +258,21 @@ class SchedulingState:
             self._release_nominated(key)
             held_node = pending.nominated_node
             states = self._chooser.pre_filter(pending.observed, volumes.pre_filter(key))
-            name = self._choose(pending, states)
-            has_advanced |= name is not None or not pending.message
+            if external.waits_for_volume(pending.pod) and volumes.lacks_selected_node(key):
+                name = self._after_refused(pending, states)
+            else:
+                name = self._choose(pending, states)
+            has_advanced |= not pending.message
             if name is not None:
                 volumes.reserve(key, self._cluster.node(name))
-                self._assume(key, pending, name, volumes.claim_bindings(key))
-                cycle.bindings.append(Binding(pending.pod, self._nodes[name], volumes.claim_bindings(key)))
+                binding = Binding(pending.pod, self._nodes[name], volumes.claim_bindings(key))
+                if binding.claim_bindings and binding.awaited_volumes:
+                    self._await_volumes(key, pending, binding)
+                    provisionings.append(binding)
+                else:
+                    self._assume(key, pending, name, binding.claim_bindings)
+                    cycle.bindings.append(binding)
+                    has_advanced = True
             else:
                 why = self._set_aside(key, pending, states, explained)
                 # The deletion of its victims is still being committed, and would fail if the pod's status
@@ -269,16 +292,18 @@ class SchedulingState:
         elif cycle.bindings:
             # Pods that were tried before these may have affinity to them.
             self._retry_dependent()
-        return cycle
+        return cycle._replace(provisionings=tuple(provisionings))
 
     def forget_victims(self, pod: core_pb2.Pod) -> None:
         """Take back a preemption that has failed. The pod's victims stay, and the pod is decided again."""
         self._pardon([victim for victim, key in self._condemned.items() if key == key_of(pod)])
 
     def forget_assumed(self, pod: core_pb2.Pod) -> None:
-        """Take back a binding that has failed, so that the pod waits again. This does nothing if the pod has
-        been seen with a node or deleted in the meantime."""
+        """Take back a binding or a provisioning that has failed, so that the pod waits again. This does
+        nothing if the pod has been seen with a node or deleted in the meantime."""
         key = key_of(pod)
+        if key in self._nominated:
+            self._retry(key)
         pending = self._assumed.get(key)
         if pending is not None and pending.pod.metadata.uid == pod.metadata.uid:
             del self._assumed[key]
@@ -353,6 +378,21 @@ class SchedulingState:
         ):
             return name
         return self._best(pending.pod, pod, states)
+
+    def _after_refused(self, pending: _PendingPod, states: Sequence[CycleState]) -> str | None:
+        """Return the next node for a pod whose provisioner has refused the nominated one. The nodes that fit
+        are offered in the order of their names, so that each has its turn."""
+        suitable = self._chooser.suitable(pending.observed.requirements)
+        fitting = sorted(each.name for each in self._chooser.scores(pending.observed, states, suitable))
+        later = [name for name in fitting if name > pending.pod.status.nominated_node_name]
+        return min(later or fitting, default=None)
+
+    def _await_volumes(self, key: Key, pending: _PendingPod, binding: Binding) -> None:
+        """Hold the pod's room on the node, and let the pod wait for a change of its claims."""
+        pending.message = binding.awaited_volumes
+        pending.nominated_node = binding.node.metadata.name
+        self._unschedulable[key] = pending
+        self._hold_nominated(key, pending)
 
     def _best(self, pod: core_pb2.Pod, observed: ObservedPod, states: Sequence[CycleState]) -> str | None:
         """Return the node with the lowest cost, or None if the pod fits nowhere. If that node would have to

@@ -1,7 +1,8 @@
 """The plugin for volumes: a pod goes where its volumes are, or where they can be provisioned.
 
 A claim whose class waits for the first consumer is bound together with the pod: it gets a free volume that
-the node can use, or one is provisioned on that node.
+the node can use, or one is provisioned on that node. An external provisioner may refuse the node, so a
+pod is bound only after its volume exists.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import Generic, NamedTuple, TypeAlias, TypeVar
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api.objects import controller_of
-from h9s.api.volumes import replication, storage
+from h9s.api.volumes import external, replication, storage
 from h9s.placement import volume_matching
 from h9s.placement.filters import Reason
 from h9s.placement.node import ObservedNode
@@ -47,6 +48,8 @@ class ClaimBinding(NamedTuple):
     claim: Claim
     volume: Volume | None = None
     provision: bool = False
+    #: The provisioner that the pod has to wait for, if it is an external one.
+    external_provisioner: str = ""
 
 
 @dataclass(frozen=True)
@@ -141,6 +144,11 @@ class VolumeBinding(Generic[K]):
             claims=sorted(claims, key=lambda each: volume_matching.requested_bytes(each.claim))
         )
 
+    def lacks_selected_node(self, pod: K) -> bool:
+        """Return whether one of the pod's claims needs an external provisioner, and names no node for it."""
+        state = self.pre_filter(pod)
+        return state is not None and state.lacks_selected_node
+
     def reserve(self, pod: K, node: ObservedNode) -> None:
         """Reserve the volumes for a pod that gets this node."""
         state = self.pre_filter(pod)
@@ -215,6 +223,12 @@ class _ClaimState:
     used_on: frozenset[str] = frozenset()
 
     @property
+    def external_provisioner(self) -> str:
+        """The provisioner that would create the claim's volume, if it is an external one."""
+        name = self.storage_class.provisioner if self.storage_class is not None else ""
+        return name if external.is_external(name) else ""
+
+    @property
     def needs_copy(self) -> bool:
         """Whether the claim would get a new replicated volume whose node is not chosen yet. The pod's node
         must then have room for a copy."""
@@ -230,6 +244,7 @@ class _VolumeBindingState:
         # None says that the answers do not follow from pod counts; see `CycleState.counts`.
         self.counts = None
         self._claims = claims
+        self.lacks_selected_node = any(it.external_provisioner and not it.selected_node for it in claims)
 
     def allows(self, node: ObservedNode) -> bool:
         return not self.reasons(node)
@@ -284,7 +299,7 @@ def _bind_claim(state: _ClaimState, node: ObservedNode, taken: set[str]) -> Clai
         )
     if state.selected_node:
         if state.selected_node == node.name:
-            return ClaimBinding(state.claim, provision=True)
+            return ClaimBinding(state.claim, provision=True, external_provisioner=state.external_provisioner)
         detail = f"the volume of claim {name} is being made on {state.selected_node}"
         return Reason(
             "volumes",
@@ -297,7 +312,7 @@ def _bind_claim(state: _ClaimState, node: ObservedNode, taken: set[str]) -> Clai
             return ClaimBinding(state.claim, volume=volume)
     assert state.storage_class is not None
     if _can_provision(state.storage_class, node):
-        return ClaimBinding(state.claim, provision=True)
+        return ClaimBinding(state.claim, provision=True, external_provisioner=state.external_provisioner)
     detail = f"no volume for claim {name} is free or can be made here"
     return Reason(
         "volumes",
@@ -329,11 +344,11 @@ def _can_use(volume: Volume, node: ObservedNode) -> bool:
 
 
 def _can_provision(storage_class: volumes_pb2.StorageClass, node: ObservedNode) -> bool:
-    return (
-        storage_class.provisioner in (*storage.LOCAL_PATH_PROVISIONERS, replication.PROVISIONER)
-        and node.provisions_volumes
-        and volume_matching.allows_node(storage_class, node.name, node.labels)
-    )
+    if not volume_matching.allows_node(storage_class, node.name, node.labels):
+        return False
+    if external.is_built_in(storage_class.provisioner):
+        return node.provisions_volumes
+    return external.is_external(storage_class.provisioner)
 
 
 def _is_owned_by(claim: Claim, pod_uid: str) -> bool:

@@ -26,6 +26,7 @@ from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.details import Details
 from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, ClassOrKind, M, kind_of
 from h9s.api.objects import collection_prefix, decode, encode, from_any, object_key, parse_key
+from h9s.api.volumes import external
 from h9s.client import Client
 from h9s.client.informer import Index, Informer
 from h9s.client.operations import create
@@ -52,6 +53,7 @@ from h9s.controllers.volumes.host_folders import HostFolderController
 from h9s.controllers.volumes.volumes import VolumeController
 from h9s.errors import ConflictError, H9sError
 from h9s.placement import state
+from h9s.planning.provisioners import assumed_volume
 from h9s.scheduler.binding import bind_pod
 from h9s.scheduler.commits import commits_of
 from h9s.store.keyspace import EMPTY, KeyspaceEditor, KeyspaceView
@@ -311,7 +313,7 @@ class ClusterCopy:
                 except ConflictError:
                     # Another pod of this round has bound the same claim.
                     self.scheduling.forget_assumed(binding.pod)
-        if self.hidden and cycle.nominations:
+        if self.hidden and (cycle.nominations or cycle.provisionings):
             self.scheduling.forget_all_assumed()
             raise NoShortcutError
         # These commits concern the pods that got no node. The first operation of each writes that pod's
@@ -343,6 +345,8 @@ class ClusterCopy:
         try:
             if decision.operations:
                 self.commit(decision.operations)
+            elif isinstance(subject, PersistentVolumeClaim) and external.awaited_provisioner(subject):
+                self.commit([create(assumed_volume(subject))])
         except H9sError as error:
             if decision.if_refused is not None:
                 self._carry_out(controller, key, decision.if_refused(error))

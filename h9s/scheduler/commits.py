@@ -17,7 +17,7 @@ from h9s.client import operations
 from h9s.placement.preemption import Nomination, Victim
 from h9s.placement.schedule import Unschedulable
 from h9s.placement.state import SchedulingCycle
-from h9s.scheduler.binding import bind_pod
+from h9s.scheduler.binding import await_volumes, bind_pod
 from h9s.scheduler.pod_status import set_unscheduled
 
 Commit: TypeAlias = tuple[api_pb2.Operation, ...]
@@ -26,6 +26,7 @@ Commit: TypeAlias = tuple[api_pb2.Operation, ...]
 def commits_of(cycle: SchedulingCycle, now: Timestamp) -> list[Commit]:
     """Return one commit for each pod with something to write. The commits are independent of each other."""
     commits = [bind_pod(*binding) for binding in cycle.bindings]
+    commits += (await_volumes(binding, now) for binding in cycle.provisionings)
     commits += (
         leave_pending(pod, why, cycle.nominations.get(key_of(pod)), now) for pod, why in cycle.unschedulable
     )

@@ -89,6 +89,8 @@ class Scheduler:
     def _carry_out(self, decided: SchedulingCycle, group: asyncio.TaskGroup) -> None:
         for bindings in batches(decided.bindings):
             group.create_task(self._binder.bind_batch(bindings))
+        for binding in decided.provisionings:
+            group.create_task(self._binder.ask_provisioners(binding))
         now = now_timestamp(self._client.clock)
         for pod, why in decided.unschedulable:
             metrics.ATTEMPTS.labels("unschedulable").inc()

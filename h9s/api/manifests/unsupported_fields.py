@@ -28,7 +28,7 @@ from h9s._pb.volumes_pb2 import (
 from h9s.api.facts.table import json_fields, type_of
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.json_writer import map_value
-from h9s.api.volumes import replication
+from h9s.api.volumes import external, replication
 from h9s.api.workloads import config_changes
 
 _SET_BY_CLUSTER = "the status is set by the cluster"
@@ -120,8 +120,8 @@ IGNORED: dict[str, str] = {
     "ServiceSpec.ipFamilies": "services have IPv4 addresses",
     "ServiceSpec.ipFamilyPolicy": "services have one address",
     "ServiceSpec.trafficDistribution": "traffic goes to all endpoints, in all zones",
-    "StorageClass.allowVolumeExpansion": "only the provisioner h9s.io/replicated enforces sizes",
-    "StorageClass.mountOptions": "only the provisioner h9s.io/replicated uses them",
+    "StorageClass.allowVolumeExpansion": "local volumes have no enforced size",
+    "StorageClass.mountOptions": "only h9s.io/replicated and external provisioners use them",
     "StorageClass.parameters": "the built-in provisioners have none, and refuse a new class that has any",
     "VolumeMount.bindMountOptions": "mounts have the options of their volume",
     "VolumeMount.recursiveReadOnly": "mounts below the volume keep their own mode",
@@ -156,8 +156,10 @@ def ignored_fields(message: ApiObject) -> list[IgnoredField]:
     ignored = [IgnoredField(*each) for each in config_changes.without_effect(message)]
     if (reason := IGNORED.get(message.DESCRIPTOR.name)) is not None:
         return [IgnoredField(WHOLE_KIND, reason)]
-    # This provisioner uses the fields of a StorageClass that the others ignore, or refuses them.
-    if isinstance(message, StorageClass) and message.provisioner == replication.PROVISIONER:
+    # These provisioners use the fields of a StorageClass that the others ignore, or refuse them.
+    if isinstance(message, StorageClass) and (
+        message.provisioner == replication.PROVISIONER or external.is_external(message.provisioner)
+    ):
         return []
     if isinstance(message, PersistentVolume) and message.spec.mount_options:
         uses_options = message.spec.HasField("nfs") or replication.is_replicated(message)

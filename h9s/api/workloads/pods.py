@@ -487,4 +487,6 @@ def is_unschedulable(pod: core_pb2.Pod) -> bool:
     """Return whether a scheduler has tried the pod and found no node. One that was only gated has not been
     tried."""
     condition = conditions.get(pod.status.conditions, "PodScheduled")
-    return condition is not None and condition.status == "False" and condition.reason != conditions.GATED
+    if condition is None or condition.status != "False":
+        return False
+    return condition.reason not in (conditions.GATED, conditions.WAITING_FOR_VOLUME)

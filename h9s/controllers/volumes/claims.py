@@ -15,7 +15,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api.details import NO_DETAILS, Details, Fault
-from h9s.api.volumes import host_folders, replication, storage
+from h9s.api.volumes import external, host_folders, replication, storage
 from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.client.events import EventSeverity
@@ -136,13 +136,12 @@ def _bind(observed: ClaimState, volume: volumes_pb2.PersistentVolume) -> Decisio
 
 def _provision(observed: ClaimState, storage_class: volumes_pb2.StorageClass) -> Decision:
     claim = observed.claim
+    if external.is_external(storage_class.provisioner):
+        return _ask_provisioner(claim, storage_class.provisioner)
+    if not external.is_built_in(storage_class.provisioner):
+        message = f"no free volume matches the claim, and {storage_class.provisioner!r} creates none"
+        return _unbound(claim, PENDING, "Warning", "ProvisioningFailed", message)
     is_replicated = storage_class.provisioner == replication.PROVISIONER
-    if not is_replicated and storage_class.provisioner not in storage.LOCAL_PATH_PROVISIONERS:
-        message = (
-            "waiting for a volume to be created either by the external provisioner "
-            f"{storage_class.provisioner!r} or manually by the system administrator"
-        )
-        return _unbound(claim, PENDING, "Normal", "ExternalProvisioning", message)
     if problem := storage.data_source_problem(claim.spec):
         # Validation refuses such a data source, but the claim or its template may be older than that rule.
         return _unbound(claim, PENDING, "Warning", "ProvisioningFailed", problem)
@@ -175,6 +174,19 @@ def _provision(observed: ClaimState, storage_class: volumes_pb2.StorageClass) ->
             *operations_to(claim, wanted),
         ),
         tuple(notes),
+    )
+
+
+def _ask_provisioner(claim: volumes_pb2.PersistentVolumeClaim, provisioner: str) -> Decision:
+    """Return the decision that hands the claim to an external provisioner."""
+    wanted = with_claim_phase(external.with_provisioner(claim, provisioner), PENDING)
+    message = (
+        "waiting for a volume to be created either by the external provisioner "
+        f"{provisioner!r} or manually by the system administrator"
+    )
+    return Decision(
+        operations_to(claim, with_finalizer(wanted, storage.CLAIM_PROTECTION)),
+        (EventNote(claim, "Normal", "ExternalProvisioning", message),),
     )
 
 

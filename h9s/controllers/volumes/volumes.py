@@ -14,7 +14,7 @@ from typing import ClassVar
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, core_pb2, volumes_pb2
-from h9s.api.volumes import host_folders, replication, storage
+from h9s.api.volumes import external, host_folders, replication, storage
 from h9s.client import operations
 from h9s.client.informer import Index, Key, key_of
 from h9s.clock import now_timestamp
@@ -104,6 +104,8 @@ def _reclaim(observed: VolumeState) -> Decision:
         return Decision((*_still_without_claim(observed), operations.delete_unchanged(volume)))
     if policy == "Retain":
         return _phase(observed, RELEASED)
+    if external.is_deleted_by_provisioner(volume):
+        return _release_to_provisioner(observed)
     message = (
         "no provisioner in this cluster can delete this volume: delete it manually"
         if policy == "Delete"
@@ -115,6 +117,15 @@ def _reclaim(observed: VolumeState) -> Decision:
     return Decision(_phase(observed, FAILED, message=message).operations, (note,))
 
 
+def _release_to_provisioner(observed: VolumeState) -> Decision:
+    """Mark the volume as Released, so that its external provisioner deletes it. A volume that is Failed stays
+    so, as in Kubernetes: its status has told the user that nothing deletes the data."""
+    if observed.volume.status.phase == FAILED:
+        return Decision()
+    changes = _phase(observed, RELEASED).operations
+    return Decision((*_still_without_claim(observed), *changes)) if changes else Decision()
+
+
 def _unbind(observed: VolumeState) -> Decision:
     """Free a volume whose claim is bound to another one. Delete it if it was provisioned for the claim.
     Otherwise make it available again, unless it has the claim's data from before a restore."""
@@ -124,6 +135,8 @@ def _unbind(observed: VolumeState) -> Decision:
     )
     if _ends_with_claim(volume):
         return Decision((*guard, operations.delete_unchanged(volume)))
+    if external.is_deleted_by_provisioner(volume):
+        return _release_to_provisioner(observed)
     if observed.claim is not None and storage.RESTORED_VOLUME in observed.claim.metadata.annotations:
         return _phase(observed, RELEASED)
     # A user has reserved the volume for that claim, so the reference stays.

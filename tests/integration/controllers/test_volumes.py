@@ -8,7 +8,10 @@ from pathlib import Path
 
 from h9s import pki
 from h9s._pb import apps_pb2, core_pb2, volumes_pb2
+from h9s.api.objects import object_reference
+from h9s.api.volumes import storage
 from h9s.kubelet.volumes.local_path import LocalPathProvisioner, ensure
+from tests.builders.volumes import make_volume
 from tests.integration.controllers.control_plane import ControlPlane, control_plane
 
 Claim = volumes_pb2.PersistentVolumeClaim
@@ -80,6 +83,13 @@ spec:
   storageClassName: manual
   accessModes: [ReadWriteOnce]
   resources: {requests: {storage: 3Gi}}
+"""
+EXTERNAL_CLASS = """
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: late}
+provisioner: example.com/disks
+volumeBindingMode: WaitForFirstConsumer
 """
 
 
@@ -171,6 +181,37 @@ async def test_a_volume_that_was_made_by_hand_is_bound_and_kept(tmp_path):
         await plane.client.delete(Claim, "data", "default")
         await plane.until(lambda: not plane.all(Claim))
         await plane.until(lambda: plane.get(Volume, "task-pv-volume", "").status.phase == "Released")
+
+
+async def test_an_external_provisioner_refuses_a_node_creates_a_volume_on_the_next_and_gets_it_back():
+    def asked_for() -> str:
+        annotations = plane.get(Claim, "data").metadata.annotations
+        is_asked = annotations.get("volume.kubernetes.io/storage-provisioner") == "example.com/disks"
+        return annotations.get(storage.SELECTED_NODE, "") if is_asked else ""
+
+    async with control_plane(nodes=2) as plane:
+        await plane.apply(f"{EXTERNAL_CLASS}---{CLAIM}  storageClassName: late\n---{POD % 'a'}")
+        await plane.until(asked_for)
+        refused = asked_for()
+        await plane.edit(Claim, "data", lambda claim: claim.metadata.annotations.pop(storage.SELECTED_NODE))
+        await plane.until(asked_for)
+        node = asked_for()
+        assert node != refused
+        waiting = plane.get(core_pb2.Pod, "a")
+        assert (waiting.spec.node_name, waiting.status.nominated_node_name) == ("", node)
+
+        volume = make_volume("disk", cls="late", policy="Delete")
+        volume.metadata.annotations[storage.PROVISIONED_BY] = "example.com/disks"
+        volume.spec.claim_ref.CopyFrom(object_reference(plane.get(Claim, "data")))
+        await plane.client.create(volume)
+        await plane.until(lambda: len(plane.running()) == 1 and phase(plane) == "Bound")
+        assert plane.running()[0].spec.node_name == node
+
+        await plane.client.delete(core_pb2.Pod, "a", "default")
+        await plane.client.delete(Claim, "data", "default")
+        await plane.until(lambda: plane.get(Volume, "disk", "").status.phase == "Released")
+        await plane.client.delete(Volume, "disk", "")
+        await plane.until(lambda: not plane.all(Volume))
 
 
 async def test_a_pod_waits_for_a_claim_that_is_not_there(tmp_path):

@@ -71,6 +71,15 @@ CLAIM = made(PersistentVolumeClaim, "data", spec={"storageClassName": "ssd"})
 VOLUMES = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
 OVER_QUOTA = {"fault": Fault.QUOTA_EXCEEDED, "kind": "ResourceQuota", "name": "q", "value": "storage=1Mi"}
 UNBOUND = pending('persistentvolumeclaim "data" is not bound yet', volumes=VOLUMES)
+ASKED = {"volume.kubernetes.io/storage-provisioner": "a.test/b"}
+AWAITING = asking(volumes=VOLUMES)
+AWAITING.status.nominated_node_name = "n2"
+AWAITING.status.conditions.add(
+    type="PodScheduled",
+    status="False",
+    reason="WaitingForVolume",
+    message="waiting for the provisioner a.test/b",
+)
 
 
 def unready(container, **spec):
@@ -303,6 +312,11 @@ CASES = [
     ([asking(nodeName="n9")], "error/.* the node n9 does not exist"),
     ([asking(schedulerName="mine")], "warning/.* the scheduler “mine”"),
     ([made(Pod, "a", status={"nominatedNodeName": "n2"})], "busy/.* make room for it on n2"),
+    ([AWAITING], "busy/.* it is waiting for the provisioner a.test/b"),
+    (
+        [AWAITING, made(PersistentVolumeClaim, "data", metadata={"annotations": ASKED})],
+        "warning/.* => check that the provisioner a.test/b is installed",
+    ),
     ([shop_pod("a", phase="Failed", conditions=[PREEMPTED])], "error/Preempted: .* => .* priorityClassName"),
     (
         [pending("1 Insufficient cpu", requests={"cpu": "3"}), sized_node("n1")],

@@ -51,6 +51,20 @@ def test_the_advice_to_replicate_says_if_the_nodes_cannot(problem):
     assert ("Two nodes must be able to hold a copy" in str(found.losses)) == bool(problem)
 
 
+@pytest.mark.parametrize(("mode", "can_move"), [("Immediate", True), ("WaitForFirstConsumer", False)])
+def test_an_external_provisioner_is_expected_to_create_its_volumes(mode, can_move):
+    spec = "storageClassName: shares, accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}"
+    rules = f"provisioner: example.com/shares, volumeBindingMode: {mode}"
+    found = plan(
+        [server_node(1), server_node(2), server_node(3)],
+        make("storage.k8s.io/v1 StorageClass", "shares", rules, namespace=""),
+        make("v1 PersistentVolumeClaim", "data", f"spec: {{{spec}}}"),
+        workload("db", pod="volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]"),
+    )
+    assert [(each.fate, each.node) for each in found.change.pods] == [("Starts", "n1")]
+    assert (said(found.losses[0])["db"] == "Notice Pauses") == can_move
+
+
 @pytest.mark.parametrize("holders", [["n1"], ["n1", "n3"]])
 def test_a_pod_needs_a_node_that_still_has_its_loaded_image(holders):
     image = LoadedImage()

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.placement.volume_binding import ClaimBinding
+from tests.builders.volumes import make_class
 from tests.unit.scheduler.builders import (
     bound,
     changed,
@@ -103,6 +106,45 @@ def test_a_pod_is_looked_at_again_when_its_claim_comes_and_others_are_not():
     ((pod, _, claim_bindings),) = state.schedule().bindings
     assert pod.metadata.name == "a"
     assert claim_bindings == (ClaimBinding(claim, provision=True),)
+
+
+def external_class() -> volumes_pb2.StorageClass:
+    return make_class("local-path", "example.com/disks", volume_binding_mode="WaitForFirstConsumer")
+
+
+def test_a_pod_holds_its_room_while_an_external_provisioner_works():
+    state = make_state(node_offering(cpu="1"), claiming_pod("a"))
+    for each in (external_class(), make_claim()):
+        state.observe_storage(None, each)
+    first = state.schedule()
+    assert (bound(first), failed(first)) == ({}, [])
+    assert [(each.pod.metadata.name, each.node.metadata.name) for each in first.provisionings] == [
+        ("a", "n1")
+    ]
+    state.observe_pod(None, pod_requesting("other"))
+    assert failed(state.schedule()) == ["other"]
+
+
+def test_a_request_to_an_external_provisioner_that_was_not_written_is_made_again():
+    pod = claiming_pod("a")
+    state = make_state(node_offering(), pod)
+    for each in (external_class(), make_claim()):
+        state.observe_storage(None, each)
+    assert state.schedule().provisionings
+    assert state.waiting_count == 0
+    state.forget_assumed(pod)
+    assert state.schedule().provisionings
+
+
+@pytest.mark.parametrize(("refused", "offered"), [("n1", "n2"), ("n2", "n3"), ("n3", "n1")])
+def test_after_a_refusal_an_external_provisioner_is_offered_the_next_node(refused, offered):
+    pod = claiming_pod("a")
+    pod.status.nominated_node_name = refused
+    pod.status.conditions.add(type="PodScheduled", status="False", reason="WaitingForVolume")
+    state = make_state(node_offering("n1"), node_offering("n2"), node_offering("n3"), pod)
+    for each in (external_class(), make_claim()):
+        state.observe_storage(None, each)
+    assert [each.node.metadata.name for each in state.schedule().provisionings] == [offered]
 
 
 def test_what_a_pod_being_bound_was_promised_holds_for_the_next():

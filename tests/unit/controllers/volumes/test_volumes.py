@@ -106,12 +106,6 @@ def test_an_event_says_why_a_claim_is_pending(cls, reason, message):
     assert told(world) == [(reason, message)]
 
 
-def test_a_claim_of_another_provisioner_is_left_to_it():
-    world = settled(make_class("fast", "example.com/disks"), make_claim("data", cls="fast"))
-    assert told(world)[0][0] == "ExternalProvisioning"
-    assert not world.all(Volume)
-
-
 # Making volumes.
 
 
