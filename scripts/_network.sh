@@ -10,6 +10,8 @@ network_programs+=' mmdebstrap:mmdebstrap mkfs.ext4:e2fsprogs curl:curl wireguar
 # Whoever needs guests adds these. All but the first build their kernel.
 guest_programs='ssh:openssh-client gcc:build-essential make:make flex:flex bison:bison bc:bc xz:xz-utils'
 qemu_programs='qemu-system-x86_64:qemu-system-x86'
+# The compiler for arm64 only recommends its headers.
+cross_programs='gcc:build-essential aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu aarch64-linux-gnu-gcc:libc6-dev-arm64-cross'
 
 missing_network_packages() {
   local entry

@@ -97,7 +97,11 @@ def name_process(name: str, command: Sequence[str]) -> None:
     ctypes.CDLL(None).prctl(_PR_SET_NAME, name.encode(), 0, 0, 0)
     # The kernel shows the memory between arg_start and arg_end, fields 48 and 49 in proc_pid_stat(5).
     # The list begins after the process's name, with field 3, so these have the indexes 45 and 46.
-    start, end = map(int, Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()[45:47])
+    bounds = Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()[45:47]
+    if not bounds:
+        # An emulator such as QEMU's user mode makes up a shorter file. The command line then stays as it is.
+        return
+    start, end = map(int, bounds)
     words = b"\0".join(map(os.fsencode, command))[: end - start - 1]
     ctypes.memmove(start, words.ljust(end - start, b"\0"), end - start)
 

@@ -27,8 +27,8 @@ _IFA_ADDRESS = 1
 _IFA_LOCAL = 2
 _LIFETIME_ATTRIBUTE = 6
 # The layouts of ifreq: the interface's name, and then its flags or an address.
-_FLAGS = struct.Struct("16sH14x")
-_SOCKET_ADDRESS = struct.Struct("16s4x4s8x")
+_FLAGS = struct.Struct("16sH22x")
+_SOCKET_ADDRESS = struct.Struct("16s4x4s16x")
 # The requests of ioctl(2).
 _GET_FLAGS = 0x8913
 _GET_ADDRESS = 0x8915

@@ -497,6 +497,12 @@ SLOW_AREAS = (
         "newer-programs", "three machines with Debian's next programs", (_machines("newer_programs"),), _HOSTS
     ),
     Step(
+        "arm64",
+        "h9s is installed and runs on an emulated arm64; its numbers are those of the kernel's headers",
+        (Tests("arm64"),),
+        ("arm64",),
+    ),
+    Step(
         "firewalls",
         "ufw, firewalld and machines at other sites",
         (_machines("firewalls sites client_addresses"),),

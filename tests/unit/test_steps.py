@@ -84,7 +84,7 @@ def test_the_table_of_paths_names_only_what_exists_and_every_area(files):
         ("docs/storage/read-a-copy.md", "drbd"),
         ("h9s/gateway/web/main.js", "api web page-machines"),
         ("h9s/restic/deleted_module.py", "backups restore"),
-        ("scripts/install", "machines upgrade"),
+        ("scripts/install", "machines upgrade arm64"),
         ("tests/lab/volumes/test_drbd.py", "drbd"),
         ("tests/web/locators.py", "web page-machines"),
         ("tests/kubernetes/chart/values.yaml", "kubernetes comparison"),
