@@ -11,6 +11,13 @@ from pathlib import Path
 from h9s.programs.runner import run_blocking
 
 DRBD_VERSION = "8.4"
+#: h9s writes the metadata of DRBD 8.4 itself, and relies on how that version behaves after a failure.
+UNTESTED = f"DRBD 9, with which h9s has not been tested, even if it reports version {DRBD_VERSION}"
+#: An option that only kernels with DRBD 9 know. If it is on, the module reports the version 8.4.11.
+_OPTION_OF_DRBD_9 = "CONFIG_DRBD_COMPAT_84"
+#: The distributions that build all their kernels without DRBD 8.4, as `ID` or `ID_LIKE` of os-release has
+#: them. Rocky Linux, AlmaLinux and CentOS Stream are like "rhel".
+_WITHOUT_DRBD = frozenset(("rhel", "sles", "sles_sap"))
 _MODINFO_SECONDS = 30.0
 
 
@@ -24,8 +31,19 @@ def drbd_problem(release: str, root: Path = Path("/")) -> str:
     version = facts.get("version", "")
     # Not every modinfo knows the version of a module that is built in.
     is_built_in = "/drbd.ko" in read_if_present(root / "lib/modules" / release / "modules.builtin")
+    config = read_if_present(root / f"boot/config-{release}")
     if version.startswith(f"{DRBD_VERSION}.") or (is_built_in and not version):
-        return ""
+        if _OPTION_OF_DRBD_9 not in config:
+            return ""
+        return (
+            f"Linux {release} has {UNTESTED}: use an older kernel, and remove this one with "
+            f"`{_removal(release, root)}`"
+        )
+    if distribution := distribution_without_drbd(root):
+        return (
+            f"{distribution} has no DRBD {DRBD_VERSION} in any of its kernels: keep replicated volumes on "
+            "machines with another distribution, such as Debian or Ubuntu"
+        )
     other_kernel = f"use a kernel that has it, and remove this one with `{_removal(release, root)}`"
     if version:
         cause = f"Linux {release} has DRBD {version}, but h9s needs DRBD {DRBD_VERSION}"
@@ -33,10 +51,21 @@ def drbd_problem(release: str, root: Path = Path("/")) -> str:
             return f"{cause}: {other_kernel}"
         package = "drbd-dkms" if _has_apt(root) else "'kmod-drbd*'"
         return f"{cause}: unless other programs need that version, run `{_tool(root)} remove {package}`"
-    config = read_if_present(root / f"boot/config-{release}")
     if config and "CONFIG_BLK_DEV_DRBD=" not in config:
         return f"Linux {release} was built without DRBD: {other_kernel}"
     return f"Linux {release} does not have the module drbd: run `{install_command(release, root)}`"
+
+
+def distribution_without_drbd(root: Path = Path("/")) -> str:
+    """Return the name of the distribution if none of its kernels has DRBD 8.4, and otherwise ""."""
+    text = read_if_present(root / "etc/os-release")
+    facts: dict[str, str] = {
+        key: value.strip("\"'") for key, value in re.findall(r"^(\w+)=(.*)", text, re.MULTILINE)
+    }
+    family = [facts.get("ID", ""), *facts.get("ID_LIKE", "").split()]
+    if _WITHOUT_DRBD.isdisjoint(family):
+        return ""
+    return facts.get("NAME", "this distribution")
 
 
 def install_command(release: str, root: Path = Path("/")) -> str:

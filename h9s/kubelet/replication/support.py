@@ -20,6 +20,8 @@ _PACKAGES = {
     "modprobe": "kmod",
     "nft": "nftables",
 }
+#: DRBD 9 can report the version 8.4.11 in /proc/drbd. It then adds this, and its real version.
+_MARK_OF_DRBD_9 = "(compat 8.4)"
 
 
 def problem() -> str:
@@ -27,6 +29,10 @@ def problem() -> str:
     The call blocks."""
     if not linux_mounts.may_mount():
         return "h9s is not running as root"
+    release = os.uname().release
+    # This comes before the packages, because installing them would not help there.
+    if kernel_modules.distribution_without_drbd() and (cause := kernel_modules.drbd_problem(release)):
+        return cause
     if missing := sorted({package for name, package in _PACKAGES.items() if not shutil.which(name)}):
         noun = "packages" if len(missing) > 1 else "package"
         return f"it needs the {noun} {' and '.join(missing)}"
@@ -34,14 +40,21 @@ def problem() -> str:
         return "h9s runs in a container, where the kernel's module drbd cannot be used"
     why = load_module("drbd")
     if why or not has_drbd():
-        stale = "the DRBD that is loaded is not the installed one: run `modprobe --remove drbd`, or reboot"
-        return kernel_modules.drbd_problem(os.uname().release) or why or stale
+        return kernel_modules.drbd_problem(release) or why or _problem_of_loaded_drbd()
     return load_module("loop") or load_module("dm_mod")
 
 
 def has_drbd() -> bool:
     """Return whether the kernel has loaded the version of DRBD that h9s needs."""
-    return drbd.status_text().startswith(f"version: {kernel_modules.DRBD_VERSION}.")
+    status = drbd.status_text()
+    return status.startswith(f"version: {kernel_modules.DRBD_VERSION}.") and _MARK_OF_DRBD_9 not in status
+
+
+def _problem_of_loaded_drbd() -> str:
+    """Return why the loaded DRBD cannot be used, although the kernel's files show no problem."""
+    if _MARK_OF_DRBD_9 in drbd.status_text():
+        return f"the kernel has loaded {kernel_modules.UNTESTED}: boot a kernel with the real DRBD 8.4"
+    return "the DRBD that is loaded is not the installed one: run `modprobe --remove drbd`, or reboot"
 
 
 def load_module(module: str) -> str:

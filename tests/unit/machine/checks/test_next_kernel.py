@@ -91,6 +91,47 @@ def test_each_problem_ends_with_its_command(tmp_path, monkeypatch, release, file
     assert (release in problem and problem.endswith(f"{command}`")) if command else problem == ""
 
 
+@pytest.mark.parametrize(
+    ("option", "modinfo"),
+    [
+        ("CONFIG_DRBD_COMPAT_84=y", "version:   8.4.11\nintree:   Y\n"),
+        ("CONFIG_DRBD_COMPAT_84=y", ""),
+        ("# CONFIG_DRBD_COMPAT_84 is not set", ""),
+    ],
+)
+def test_drbd_9_is_untested_whatever_version_it_reports(tmp_path, monkeypatch, option, modinfo):
+    files = {f"boot/config-{NEW}": f"CONFIG_BLK_DEV_DRBD=y\n{option}\n"}
+    if not modinfo:
+        files[f"lib/modules/{NEW}/modules.builtin"] = "kernel/drivers/block/drbd/drbd.ko\n"
+    write(tmp_path, {**images(NEW), **DEBIAN, **files})
+    monkeypatch.setattr(kernel_modules, "run_blocking", lambda *_, **__: Finished(not modinfo, modinfo, ""))
+    assert drbd_problem(tmp_path).startswith(f"Linux {NEW} has DRBD 9, with which h9s has not been tested")
+
+
+@pytest.mark.parametrize("modinfo", ["", "version:   9.2.12\n"])
+@pytest.mark.parametrize(
+    ("name", "family"),
+    [
+        ("Rocky Linux", 'ID="rocky"\nID_LIKE="rhel centos fedora"'),
+        ("Red Hat Enterprise Linux", 'ID="rhel"\nID_LIKE="fedora"'),
+        ("SLES", "ID=sles\nID_LIKE=suse"),
+    ],
+)
+def test_no_command_helps_in_a_distribution_without_drbd(tmp_path, monkeypatch, name, family, modinfo):
+    config = {f"boot/config-{NEW}": "# CONFIG_BLK_DEV_DRBD is not set"}
+    write(tmp_path, {**images(NEW), **config, "etc/os-release": f'NAME="{name}"\n{family}\n'})
+    monkeypatch.setattr(kernel_modules, "run_blocking", lambda *_, **__: Finished(not modinfo, modinfo, ""))
+    problem = drbd_problem(tmp_path)
+    assert problem.startswith(f"{name} has no DRBD 8.4")
+    assert "remove" not in problem
+
+
+def test_drbd_8_4_from_elsewhere_works_in_such_a_distribution(tmp_path, monkeypatch):
+    write(tmp_path, {**images(NEW), "etc/os-release": "ID=rhel\n"})
+    monkeypatch.setattr(kernel_modules, "run_blocking", lambda *_, **__: Finished(0, "version: 8.4.11-1", ""))
+    assert drbd_problem(tmp_path) == ""
+
+
 @pytest.mark.parametrize(("default", "number"), [("0", 3), ("1>0", 3), ("1>2", 1), ("7", 3)])
 def test_a_default_of_grub_may_be_a_position(tmp_path, default, number):
     def entry(number, indent):
