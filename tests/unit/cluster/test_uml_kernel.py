@@ -22,8 +22,9 @@ def packed(tmp_path: Path, monkeypatch) -> Path:
     return tmp_path / "uml/linux.xz"
 
 
-def kernel_with(options: str) -> bytes:
-    return lzma.compress(f"#!/bin/sh\ncat <<'END'\n{options}END\n".encode())
+def kernel_with(options: str, version: str = f"{uml_kernel.LINUX_RELEASE}.1") -> bytes:
+    script = f"#!/bin/sh\n[ $1 = --version ] && exec echo {version}\ncat <<'END'\n{options}END\n"
+    return lzma.compress(script.encode())
 
 
 def test_a_shared_kernel_saves_the_build_until_somebody_asks_for_one(packed):
@@ -49,3 +50,16 @@ def test_a_damaged_shared_kernel_is_named(packed):
     packed.write_bytes(kernel_with(OPTIONS)[:-20])
     with pytest.raises(MachineError, match=r"cannot unpack .*linux\.xz"):
         uml_kernel.provide_kernel()
+
+
+@pytest.mark.parametrize("version", ["99.0.1", f"{uml_kernel.LINUX_RELEASE}0.1"])
+def test_a_shared_kernel_of_another_release_is_refused(packed, version):
+    packed.write_bytes(kernel_with(OPTIONS, version))
+    with pytest.raises(MachineError, match=f"is Linux {version}, but guests need"):
+        uml_kernel.provide_kernel()
+
+
+def test_a_kernel_that_was_built_for_another_release_is_not_used(packed, monkeypatch):
+    earlier = uml_kernel.build_kernel()
+    monkeypatch.setattr(uml_kernel, "LINUX_RELEASE", "99.0")
+    assert uml_kernel.provide_kernel() != earlier
