@@ -53,6 +53,24 @@ def test_keys_branches_and_servers(site, tmp_path):
     assert "Connection refused" in error_of(site.sync("set", "--git-timeout 1m", code=1))
 
 
+@pytest.mark.parametrize(("hash_function", "default"), [("sha256", "sha1"), ("sha1", "sha256")])
+def test_the_hash_function_of_the_repository_need_not_be_the_default_of_git(site, hash_function, default):
+    shutil.rmtree(site.server.tree / ".git")
+    site.server.git("init", "--initial-branch=main", f"--object-format={hash_function}")
+    site.commit(FILES)
+    git = site.programs / "git"
+    git.write_text(f'#!/bin/sh\nGIT_DEFAULT_HASH={default} exec {shutil.which("git")} "$@"\n')
+    git.chmod(0o755)
+    try:
+        assert "a: deployed" in site.add()
+        # With two commits at once, the sync also has to fetch older ones.
+        site.commit({"a/a.yaml": config_map("a", step="1")})
+        site.push({"a/a.yaml": config_map("a", step="2")})
+    finally:
+        git.unlink()
+    assert site.get("configmap a")["data"] == {"step": "2"}
+
+
 @pytest.mark.parametrize("case", ["packed", "unpacked", "files", "folders"])
 def test_limits(site, case):
     if case in ("packed", "unpacked"):
@@ -130,7 +148,9 @@ def test_https(site, https_url, tmp_path):
     (tmp_path / "token").write_text(f"{HIDDEN}\r\n", "utf-8-sig")
     adding = f"{https_url}/stacks --create-service-account -y --token-file {tmp_path}/token"
     assert "is not trusted" in error_of(site.sync("add", adding, code=1))
-    assert "denied access" in error_of(site.sync("add", f"{adding} --ca-file {tmp_path}/ca", code=1))
+    denial = error_of(site.sync("add", f"{adding} --ca-file {tmp_path}/ca", code=1))
+    assert "denied access" in denial
+    assert "add --username" in denial
     assert "a: deployed" in site.sync("add", f"{adding} --ca-file {tmp_path}/ca --username ann")
     assert "redirects" in error_of(site.sync("set", f"--url {https_url}/moved", code=1))
     assert "not contain a user or password" in site.sync(

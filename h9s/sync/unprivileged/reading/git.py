@@ -29,6 +29,8 @@ _MAX_OUTPUT_BYTES = 16 * 2**20
 _MAX_ERROR_BYTES = 8192
 #: The time for a command that does not need the Git server.
 _LOCAL_SECONDS = 120
+#: The length of a commit's id in a repository that uses SHA-256. With SHA-1, it is 40.
+_SHA256_LENGTH = 64
 _TOO_LARGE = f"the repository's files total more than {MAX_BYTES // 2**20} MiB, which is the limit of a sync"
 _TOO_MANY = f"the repository has more than {MAX_FILES:,} files and folders, which is the limit of a sync"
 _TOO_DEEP = f"the repository has more than {MAX_DEPTH} levels of folders, which is the limit of a sync"
@@ -63,10 +65,16 @@ class Repository:
         self._ref = f"refs/heads/{branch}" if branch else "HEAD"
         self._timeout = timeout
         self._git_folder = scratch / "git"
+        self._head = ""
         git_settings.write_settings(scratch, keys)
 
     def head(self) -> str:
-        """Ask the Git server for the branch's commit."""
+        """Return the branch's commit. Only the first call asks the Git server."""
+        if not self._head:
+            self._head = self._ask_for_head()
+        return self._head
+
+    def _ask_for_head(self) -> str:
         for line in self._git("ls-remote", "--", self._url, self._ref, is_remote=True).splitlines():
             commit, _, ref = line.partition("\t")
             if ref == self._ref:
@@ -75,7 +83,9 @@ class Repository:
 
     def fetch(self) -> str:
         """Get the branch's commit without its history, and return its id."""
-        self._git("init", "--quiet", "--bare", "--template=")
+        # git fetches only from a repository with the same hash function, and its default is about to change.
+        hash_function = "sha256" if len(self.head()) == _SHA256_LENGTH else "sha1"
+        self._git("init", "--quiet", "--bare", "--template=", f"--object-format={hash_function}")
         self._fetch("--depth=1")
         self.commit = self._git("rev-parse", "--verify", "fetched^{commit}").strip()
         return self.commit

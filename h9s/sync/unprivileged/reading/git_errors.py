@@ -24,7 +24,8 @@ _CAUSES = {
         "--key-file"
     ),
     r"could not read Username|Authentication failed|returned error: 40[13]": (
-        "{host} denied access: provide a token that can read the repository with --token-file"
+        "{host} denied access: provide a token that can read the repository with --token-file. If the token "
+        "has its own user name, as a deploy token of GitLab does, add --username"
     ),
     r"certificate verif|SSL certificate|verification failed": (
         "the certificate of {host} is not trusted or has expired: use --ca-file for a private CA"

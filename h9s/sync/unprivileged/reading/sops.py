@@ -34,6 +34,8 @@ _AGE_METADATA = re.compile(
 _SECONDS = 30
 _DAMAGED = "it was changed after sops had encrypted it: restore it, and edit it with sops"
 _WRAPPED = "the server's sops must be the program itself, not a script that starts it"
+#: With these options, the comments of a YAML file tell sops which values to decrypt.
+_COMMENT_OPTION = re.compile(r"^ +((?:un)?encrypted_comment_regex):", re.MULTILINE)
 #: What sops' exit codes mean.
 _CAUSES = {
     128: "it is not encrypted for the sync's age key",
@@ -95,13 +97,25 @@ def _run(program: str, copy: _Copy, age_key: str) -> bytes:
             cwd="/",
         )
         if finished.code in _CAUSES:
-            raise InvalidError(_CAUSES[finished.code])
+            raise InvalidError(_cause(finished.code, copy))
         if finished.code:
             raise InvalidError(
                 f"sops failed with code {finished.code}; run `sops --decrypt` on your machine to see why"
             )
         output.seek(0)
         return output.read()
+
+
+def _cause(code: int, copy: _Copy) -> str:
+    """Return what one of the exit codes in `_CAUSES` means for this file."""
+    option = _COMMENT_OPTION.search(copy.text)
+    # The copy has lost its comments, so to sops an intact file looks changed.
+    if _CAUSES[code] == _DAMAGED and copy.format == "yaml" and option:
+        return (
+            f"a sync does not support sops' option {option[1]} in YAML: choose the values by their keys, and "
+            "encrypt the file again with --encrypted-regex"
+        )
+    return _CAUSES[code]
 
 
 def _only_with_age(text: str, name: str) -> _Copy:
