@@ -253,22 +253,28 @@ class Links:
         with _step(f"remove the route to {route.destination}", errno.ESRCH):
             self._route.route("del", **_route_arguments(route), proto=protocol)
 
-    def divert(self, index: int, *, mark: int, table: int, protocol: int) -> None:
+    def divert(self, index: int, *, mark: int, table: int, priority: int, protocol: int) -> None:
         """Route all packets that have this bit in their mark to the device, by a routing table of its own.
 
-        `mark` is the bit. The number of the table also serves as the priority of the rule that selects it.
+        `mark` is the bit, and `priority` that of the rule that selects the table. The rule replaces any with
+        another priority, such as one that an earlier version has left.
         """
         with _step("set the route for marked packets"):
             self._route.route(
                 "replace", dst="0.0.0.0/0", oif=index, table=table, scope="link", proto=protocol
             )
         with _step("add the rule for marked packets", errno.EEXIST):
-            self._route.rule("add", table=table, priority=table, fwmark=mark, fwmask=mark)
+            self._route.rule("add", table=table, priority=priority, fwmark=mark, fwmask=mark)
+        self.end_diversion(mark=mark, table=table, kept_priority=priority)
 
-    def end_diversion(self, *, mark: int, table: int) -> None:
-        """Remove the rule of `divert`. The route goes with its device."""
-        with _step("remove the rule for marked packets", errno.ENOENT, errno.EOPNOTSUPP):
-            self._route.rule("del", table=table, priority=table, fwmark=mark, fwmask=mark)
+    def end_diversion(self, *, mark: int, table: int, kept_priority: int | None = None) -> None:
+        """Remove the rules of `divert`, except that of `kept_priority`. The route goes with its device."""
+        with _step("remove the rule for marked packets", errno.ENOENT, errno.EOPNOTSUPP, errno.EAFNOSUPPORT):
+            for rule in list(self._route.get_rules(family=socket.AF_INET)):
+                priority = rule.get("FRA_PRIORITY")
+                is_diversion = rule.get("FRA_TABLE") == table and rule.get("FRA_FWMARK") == mark
+                if is_diversion and priority != kept_priority:
+                    self._route.rule("del", table=table, priority=priority, fwmark=mark, fwmask=mark)
 
     def rules(self, priority: int) -> set[MarkRule]:
         """Return the routing rules of this priority."""

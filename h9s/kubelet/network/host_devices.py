@@ -28,8 +28,11 @@ from h9s.network.netlink_watch import WatchFilter
 POD_DEVICE = "eth0"
 #: The name prefixes of the bridge, the overlay (VXLAN), the tunnel (WireGuard), and the pods' veth devices.
 _OWN_DEVICES = ("h9s-", "h9v-", "h9w-", "h9p")
-#: The routing table for packets with TUNNEL_MARK, and the priority of its rule.
+#: The routing table for packets with TUNNEL_MARK.
 _TUNNEL_TABLE = 8473
+#: The priority of that table's rule. It comes after those of howbe-proxy, which end at 4999, and before those
+#: of Tailscale, which begin at 5210 and would take the packets for the nodes' addresses.
+_TUNNEL_PRIORITY = 5100
 #: How many times, and at which interval, to check whether the kernel has noticed that both ends of a veth
 #: pair are up. That usually takes a millisecond.
 _LOOKS = 2000
@@ -241,7 +244,13 @@ class HostDevices:
             wireguard.create(self._kernel, self._tunnel)
             link = self._must_have(self._tunnel)
         self._bring_up(link, address, mtu)
-        self._kernel.divert(link.index, mark=TUNNEL_MARK, table=_TUNNEL_TABLE, protocol=ROUTE_PROTOCOL)
+        self._kernel.divert(
+            link.index,
+            mark=TUNNEL_MARK,
+            table=_TUNNEL_TABLE,
+            priority=_TUNNEL_PRIORITY,
+            protocol=ROUTE_PROTOCOL,
+        )
         return wireguard.device(link)
 
     def remove_tunnel(self) -> None:

@@ -144,6 +144,35 @@ async def check_cleaning_up_leaves_the_machine_as_it_was(one, before, second, ag
     assert "8473" not in one.run("ip", "rule")
 
 
+async def test_pods_reach_nodes_that_a_vpn_routes_also_after_an_upgrade(new_node):
+    with hosts("a", "b") as (one, two):
+        cable(one, two, a_address="192.0.2.1/24", b_address="192.0.2.2/24")
+        for line in (
+            # Tailscale looks up every packet in its own table, which has the other machines.
+            "ip route add 192.0.2.2 dev eth0 table 52",
+            "ip rule add priority 5270 table 52",
+            # This is the rule of h9s 0.4.0.
+            "ip rule add priority 8473 fwmark 0x2000/0x2000 table 8473",
+        ):
+            one.run(*line.split())
+        first = new_node(one, 1, transport="wireguard")
+        second = new_node(two, 2, address="192.0.2.2", transport="wireguard")
+        await both(first, second)
+        (a, a_address), (_, b_address) = await first.connect(), await second.connect()
+        await until_in_thread(lambda: a.ask(b_address))
+        on_host = Echo(two.path)
+        try:
+            with wire(one, "eth0") as seen:
+                assert a.ask("192.0.2.2", kind=TCP) == a_address
+        finally:
+            on_host.end()
+        assert {port for _, _, port in seen} == {8473}
+        assert one.run("ip", "rule").count("lookup 8473") == 1
+        assert await first.clean_up()
+        assert "lookup 8473" not in one.run("ip", "rule")
+        assert "lookup 52" in one.run("ip", "rule")
+
+
 @pytest.fixture
 def sites() -> Iterator[list[Host]]:
     """A server, and two workers with the same address, behind a NAT each that lets nothing in."""
