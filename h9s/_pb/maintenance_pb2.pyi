@@ -300,6 +300,7 @@ class MachineAnswer(_message.Message):
     RETURNED_FIELD_NUMBER: _builtins.int
     RESULTS_FIELD_NUMBER: _builtins.int
     INSTALLED_FIELD_NUMBER: _builtins.int
+    INHIBITORS_FIELD_NUMBER: _builtins.int
     step: _builtins.str
     """The step that it answers. A machine answers before it acts, so it never acts twice."""
     refusal: _builtins.str
@@ -314,6 +315,10 @@ class MachineAnswer(_message.Message):
     """It runs with another boot id or with the new version, or its cut has ended."""
     installed: _builtins.str
     """The name under which it has installed the wheel of an upgrade."""
+    inhibitors: _builtins.str
+    """The programs that block its shutdown, such as a package manager at work. The machine keeps this up to date
+    until it is told to reboot, and the round waits while it is set.
+    """
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___DrillResult]:
         """From the observer, until they move to the status."""
@@ -329,10 +334,11 @@ class MachineAnswer(_message.Message):
         returned: _builtins.bool = ...,
         results: _abc.Iterable[Global___DrillResult] | None = ...,
         installed: _builtins.str = ...,
+        inhibitors: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "ingress", b"ingress", "installed", b"installed", "reboot_reason", b"reboot_reason", "refusal", b"refusal", "results", b"results", "returned", b"returned", "step", b"step"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "ingress", b"ingress", "inhibitors", b"inhibitors", "installed", b"installed", "reboot_reason", b"reboot_reason", "refusal", b"refusal", "results", b"results", "returned", b"returned", "step", b"step"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -82,7 +82,14 @@ class FakeSystem:
         self.has_rules = True
 
     async def examine(self, action):
-        return MachineAnswer(refusal=self.answer.refusal, reboot_reason=self.answer.reboot_reason)
+        answer = self.answer
+        inhibitors = answer.inhibitors if action == "Reboot" else ""
+        return MachineAnswer(
+            refusal=answer.refusal, reboot_reason=answer.reboot_reason, inhibitors=inhibitors
+        )
+
+    async def inhibitors(self):
+        return self.answer.inhibitors
 
     async def is_serving(self):
         return True

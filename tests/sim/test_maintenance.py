@@ -122,6 +122,34 @@ def test_each_machine_is_asked_before_the_first_drain_and_before_its_reboot():
         assert (cluster.rebooted, cluster.cordoned()) == ([], [])
 
 
+def test_a_round_waits_for_inhibitors_before_the_drain_and_before_the_reboot():
+    @with_all_on_n1(workload("web", 2))
+    async def _(cluster):
+        answer, waiting = cluster.systems["n1"].answer, "waiting, because the reboot of n1 is blocked by APT"
+        answer.inhibitors = "APT"
+        assert await cluster.outcome("n1", timeout_seconds=30) == f"Refused: it gave up after 30s: {waiting}"
+        order = await cluster.order("n1")
+        await asyncio.sleep(90)
+        assert (await cluster.until(order, "Planning")).message == waiting
+        assert (cluster.cordoned(), serving(cluster)) == ([], {("web", "n1"): 2})
+        answer.inhibitors = ""
+        await cluster.until(order, "Draining")
+        answer.inhibitors = "APT"
+        await asyncio.sleep(90)
+        assert ((await cluster.until(order, "Draining")).message, cluster.rebooted) == (waiting, [])
+        answer.inhibitors = ""
+        assert ((await cluster.until(order)).phase, cluster.rebooted) == ("Succeeded", ["n1"])
+
+
+def test_a_window_skips_a_machine_whose_inhibitor_stays():
+    @with_all_on_n1()
+    async def _(cluster):
+        cluster.systems["n1"].answer.inhibitors = "a desktop"
+        not_after = {"seconds": int(cluster.admin.clock.wall()) + 3600}
+        said = await cluster.outcome("n1", "n2", timeout_seconds=60, not_after=not_after)
+        assert said == "Failed: rebooted n2; skipped n1: the reboot of n1 is blocked by a desktop"
+
+
 def test_a_machine_that_does_not_return_stops_the_round_and_is_notified():
     @with_all_on_n1()
     async def _(cluster):

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import copy
+from contextlib import suppress
 
 from h9s._pb.maintenance_pb2 import MachineAnswer, Maintenance
 from h9s.client.client import Client
@@ -36,6 +38,17 @@ async def send_answer(client: Client, request: Maintenance, machine: str, answer
             await asyncio.sleep(client.rng.uniform(0, _LONGEST_PAUSE_SECONDS))
         else:
             return True
+
+
+async def report_inhibitors(client: Client, request: Maintenance, machine: str, inhibitors: str) -> None:
+    """Update the inhibitors in a machine's answer. Nothing is stored if the Maintenance has changed since
+    `request` was read, so the caller has to repeat this."""
+    if request.status.answers[machine].inhibitors == inhibitors:
+        return
+    changed = copy.deepcopy(request)
+    changed.status.answers[machine].inhibitors = inhibitors
+    with suppress(ConflictError):
+        await client.update_status(changed)
 
 
 def is_same_step(current: Maintenance, earlier: Maintenance, machine: str) -> bool:

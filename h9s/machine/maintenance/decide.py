@@ -112,6 +112,14 @@ def asked_machines(maintenance: Maintenance) -> list[str]:
     return []
 
 
+def awaits_reboot(maintenance: Maintenance, machine: str) -> bool:
+    """Return whether a round has checked the machine, and has yet to tell it to reboot."""
+    answer = maintenance.status.answers.get(machine)
+    if maintenance.spec.action != words.REBOOT or not words.is_active(maintenance) or answer is None:
+        return False
+    return machine in maintenance.status.remaining and answer.step == words.CHECKING and not answer.refusal
+
+
 def uncordons(nodes: Iterable[Node]) -> Iterator[Operation]:
     """Yield the writes that end the cordons of reboots."""
     for node in nodes:
@@ -281,10 +289,11 @@ class _Decider:
             return
         refusal = self._refusal_of_turn(plan)
         if refusal and self._is_window:
-            status.skipped[status.remaining.pop(0)] = one_line(refusal)
-            self._next_machine()
+            self._skip(refusal)
         elif refusal:
             self._give_up(refusal)
+        elif inhibition := self._inhibition():
+            status.message = f"waiting, because {inhibition}"
         elif self._is_drill:
             self._note_predictions(plan)
             self._enter(words.PROBING)
@@ -292,6 +301,18 @@ class _Decider:
             self._note_predictions(plan)
             self._cordon()
             self._enter(words.DRAINING)
+
+    def _skip(self, why: str) -> None:
+        """Leave out the machine whose turn it is, and go on with the next one."""
+        self._status.skipped[self._status.remaining.pop(0)] = one_line(why)
+        self._next_machine()
+
+    def _inhibition(self) -> str:
+        """Return which programs keep the machine whose turn it is from rebooting, or "" if none do."""
+        answer = self._status.answers.get(self._machine)
+        if answer is None or not answer.inhibitors:
+            return ""
+        return f"the reboot of {self._machine} is blocked by {answer.inhibitors}"
 
     def _await_whole_cluster(self) -> None:
         """Wait, but not for long if a person has just asked for the Maintenance and waits for the answer."""
@@ -359,6 +380,8 @@ class _Decider:
             self._decision.evictions.extend(next_evictions(step.leaving, observed, status))
         elif step.switching:
             status.message = f"draining {machine}: the volumes of {step.switching} have yet to switch over"
+        elif inhibition := self._inhibition():
+            status.message = f"waiting, because {inhibition}"
         else:
             if step.guard is not None:
                 # The apiserver refuses this transaction if a volume needs the machine again by then.
@@ -463,6 +486,9 @@ class _Decider:
 
     def _time_out(self, *, is_away: bool) -> None:
         """Give up a step that has taken too long. A drill that has cut its machine off still reports."""
+        if self._is_window and self._status.step == words.PLANNING and (inhibition := self._inhibition()):
+            self._skip(inhibition)
+            return
         limit = exact_duration(self._spec.timeout_seconds)
         if is_away:
             why = (

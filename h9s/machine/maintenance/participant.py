@@ -17,8 +17,15 @@ from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.concurrency.time_limit import is_set_within
 from h9s.errors import H9sError
-from h9s.machine.maintenance.answers import send_answer
-from h9s.machine.maintenance.decide import ACTING_STEPS, answer_of, asked_machines, has_result, is_restored
+from h9s.machine.maintenance.answers import report_inhibitors, send_answer
+from h9s.machine.maintenance.decide import (
+    ACTING_STEPS,
+    answer_of,
+    asked_machines,
+    awaits_reboot,
+    has_result,
+    is_restored,
+)
 from h9s.machine.maintenance.measurement import NOTICE_SECONDS, Measurement
 from h9s.machine.maintenance.system import System
 from h9s.machine.upgrade.process import UpgradeProcess
@@ -66,18 +73,29 @@ class Participant:
         async with asyncio.TaskGroup() as group:
             while True:
                 self._changed.clear()
-                asking = [each for each in self._requests.items() if self._machine in asked_machines(each)]
+                asking = [each for each in self._requests.items() if self._has_part_in(each)]
                 for request in asking:
                     uid = request.metadata.uid
                     if request.status.step == words.PROBING and uid not in self._measurements:
                         measurement = self._measure(request)
                         self._measurements[uid] = measurement, group.create_task(measurement.run())
                     try:
-                        await self._follow(request)
+                        await self._take_part(request)
                     except (H9sError, OSError) as error:
                         logger.warning("cannot answer %s yet: %s", request.metadata.name, error)
                 await is_set_within(self._changed, _RETRY_SECONDS if asking else None)
         raise AssertionError("the loop does not end")
+
+    def _has_part_in(self, request: Maintenance) -> bool:
+        return self._machine in asked_machines(request) or awaits_reboot(request, self._machine)
+
+    async def _take_part(self, request: Maintenance) -> None:
+        """Follow the present step if it asks this machine. Between such steps, tell the round whether a
+        program blocks the reboot."""
+        if self._machine in asked_machines(request):
+            await self._follow(request)
+        else:
+            await report_inhibitors(self._client, request, self._machine, await self._system.inhibitors())
 
     async def _follow(self, request: Maintenance) -> None:
         """Answer the present step. If it asks for an action, agree, do it, and report its result."""

@@ -15,13 +15,14 @@ from contextlib import closing
 from pathlib import Path
 
 from h9s._pb.maintenance_pb2 import MachineAnswer
-from h9s.api.machines.maintenance import DRILL
-from h9s.errors import H9sError
+from h9s.api.machines.maintenance import DRILL, REBOOT
+from h9s.errors import H9sError, RefusedError
 from h9s.machine import systemd
 from h9s.machine.address_handover import addresses_given_up, run_nft
 from h9s.machine.checks import next_kernel
 from h9s.machine.checks.listeners import TCP, Listener, find_listeners
 from h9s.machine.maintenance import cut
+from h9s.machine.maintenance.inhibitors import shutdown_inhibitors
 from h9s.machine.volume_copies import read_notes
 from h9s.machine_parts.inventory import kinds_of
 from h9s.machine_parts.layout import HOWBELET, INGRESS, PROXY, Layout
@@ -56,8 +57,10 @@ class System:
     async def examine(self, action: str) -> MachineAnswer:
         """Say whether the machine can undergo the action. `action` is "" if the machine only observes the
         drill of another one."""
+        refusal = await asyncio.to_thread(self._refusal, action) if action else ""
         return MachineAnswer(
-            refusal=await asyncio.to_thread(self._refusal, action) if action else "",
+            refusal=refusal,
+            inhibitors=await self.inhibitors() if action == REBOOT and not refusal else "",
             reboot_reason=await asyncio.to_thread(reboot_reason),
             ingress=INGRESS in self._components,
         )
@@ -75,6 +78,10 @@ class System:
         # DRBD matters only if this machine has copies of replicated volumes.
         return next_kernel.drbd_problem() if read_notes(self._layout) else ""
 
+    async def inhibitors(self) -> str:
+        """Return the programs that block a shutdown now, or "" if there are none."""
+        return await asyncio.to_thread(shutdown_inhibitors)
+
     async def is_serving(self) -> bool:
         """Return whether the node's components are ready. They are asked directly, because the Node's
         conditions may be from before the reboot."""
@@ -90,6 +97,9 @@ class System:
         async with addresses_given_up(self._addresses, self._layout, hurries=False):
             logger.info("this machine has given up its virtual addresses")
         try:
+            # The round has waited for all inhibitors, but another one may have come in the last seconds.
+            if inhibitors := await self.inhibitors():
+                raise RefusedError(f"its reboot is blocked by {inhibitors}")
             await asyncio.to_thread(systemd.systemctl, "reboot", "--no-block")
         except H9sError:
             self._addresses.stand_aside(aside=False)

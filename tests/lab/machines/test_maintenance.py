@@ -69,6 +69,20 @@ def test_doctors_command_ends_a_cut_and_the_drill_says_that_it_was_short(lab):
     assert "h9s-maintenance" not in shell(lab, "nft list tables", name)
 
 
+def test_a_round_waits_until_a_program_no_longer_blocks_the_shutdown(lab):
+    before = boot_id(lab, WORKER)
+    shell(lab, "systemd-run --unit=busy systemd-inhibit --who=APT --why=installing sleep infinity", WORKER)
+    block_until(lambda: "installing" in shell(lab, "systemd-inhibit --list", WORKER))
+    shell(lab, f"howbectl cluster reboot --no-wait {WORKER}")
+    block_until(lambda: "is blocked by APT" in shell(lab, "howbectl get maintenances -o json"))
+    assert "SchedulingDisabled" not in shell(lab, "howbectl get nodes")
+    shell(lab, "systemctl stop busy", WORKER)
+    await_shutdown(lab, WORKER, witness="h1")
+    lab.start_host(WORKER)
+    shell(lab, "howbectl cluster reboot --status")
+    assert boot_id(lab, WORKER) != before
+
+
 def test_a_round_of_reboots_fails_no_request(lab):
     reboot_servers(lab, holder(lab))
 

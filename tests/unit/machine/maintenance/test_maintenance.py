@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from datetime import datetime
 from unittest.mock import Mock
 
@@ -12,7 +13,7 @@ from h9s._pb.cluster_settings_pb2 import ClusterSettings, ClusterSettingsSpec, R
 from h9s._pb.maintenance_pb2 import Maintenance
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.machine.checks.listeners import Listener
-from h9s.machine.maintenance import system
+from h9s.machine.maintenance import inhibitors, system
 from h9s.machine.maintenance.decide import is_restored
 from h9s.machine.maintenance.window import due_reboot
 
@@ -60,6 +61,21 @@ async def test_the_next_kernel_needs_drbd_where_copies_are(monkeypatch, notes, r
     monkeypatch.setattr("h9s.machine.checks.next_kernel.drbd_problem", lambda: "no DRBD")
     machine = system.System(Mock(), Mock(), Mock(), interface="", is_server=False)
     assert (await machine.examine("Reboot")).refusal == refusal
+
+
+@pytest.mark.parametrize(
+    ("actions", "mode", "expected"),
+    [
+        ("shutdown", "block", "APT (It installs packages)"),
+        ("sleep:shutdown:idle", "block", "APT (It installs packages)"),
+        ("shutdown", "delay", ""),
+        ("shutdown", "block-weak", ""),
+        ("sleep:handle-power-key", "block", ""),
+    ],
+)
+def test_only_a_block_of_shutdowns_holds_a_reboot_up(actions, mode, expected):
+    answer = {"type": "a(ssssuu)", "data": [[[actions, "APT", "It installs packages", mode, 0, 731]]]}
+    assert inhibitors.describe(json.dumps(answer)) == expected
 
 
 def test_ssh_is_found_also_where_systemd_listens_for_it():
