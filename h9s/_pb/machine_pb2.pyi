@@ -66,6 +66,7 @@ class MachineConfiguration(_message.Message):
     ACME_CA_FILE_FIELD_NUMBER: _builtins.int
     VIP_FIELD_NUMBER: _builtins.int
     INTERFACE_FIELD_NUMBER: _builtins.int
+    ADDRESS_COMMAND_FIELD_NUMBER: _builtins.int
     BASE_PORT_FIELD_NUMBER: _builtins.int
     METRICS_HOST_FIELD_NUMBER: _builtins.int
     NETWORK_FIELD_NUMBER: _builtins.int
@@ -75,6 +76,7 @@ class MachineConfiguration(_message.Message):
     STATE_METRICS_FIELD_NUMBER: _builtins.int
     LOG_DIR_FIELD_NUMBER: _builtins.int
     DEVICES_FIELD_NUMBER: _builtins.int
+    SHARED_DEVICES_FIELD_NUMBER: _builtins.int
     GPUS_FIELD_NUMBER: _builtins.int
     IMAGE_GC_HIGH_THRESHOLD_FIELD_NUMBER: _builtins.int
     IMAGE_GC_LOW_THRESHOLD_FIELD_NUMBER: _builtins.int
@@ -123,6 +125,10 @@ class MachineConfiguration(_message.Message):
     """A virtual IP address that is always assigned to one healthy server."""
     interface: _builtins.str
     """The network interface for virtual addresses. Default: the interface that has `address`."""
+    address_command: _builtins.str
+    """The path of a program that moves a provider's floating address. h9s runs it as root with the arguments
+    `take ADDRESS` or `release ADDRESS` when this machine takes or gives up a virtual address. Only this file sets it.
+    """
     base_port: _builtins.int
     """The first port of the range that h9s uses. All other ports are relative to it. Default: 7400."""
     metrics_host: _builtins.str
@@ -205,6 +211,12 @@ class MachineConfiguration(_message.Message):
     def devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Devices that pods can request, as "name=path", such as "serial=/dev/ttyUSB*"."""
 
+    @_builtins.property
+    def shared_devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """How many pods may share each GPU, or each device of `devices`, as "name=pods", such as "gpu=4". Default: one,
+        but the services of stacks share GPUs without a limit.
+        """
+
     def __init__(
         self,
         *,
@@ -229,6 +241,7 @@ class MachineConfiguration(_message.Message):
         acme_ca_file: _builtins.str | None = ...,
         vip: _builtins.str | None = ...,
         interface: _builtins.str | None = ...,
+        address_command: _builtins.str | None = ...,
         base_port: _builtins.int | None = ...,
         metrics_host: _builtins.str | None = ...,
         network: _network_pb2.ClusterNetworkSpec | None = ...,
@@ -238,6 +251,7 @@ class MachineConfiguration(_message.Message):
         state_metrics: _builtins.str | None = ...,
         log_dir: _builtins.str | None = ...,
         devices: _abc.Iterable[_builtins.str] | None = ...,
+        shared_devices: _abc.Iterable[_builtins.str] | None = ...,
         gpus: _builtins.bool | None = ...,
         image_gc_high_threshold: _builtins.int | None = ...,
         image_gc_low_threshold: _builtins.int | None = ...,
@@ -251,9 +265,9 @@ class MachineConfiguration(_message.Message):
         default_storage: _builtins.str | None = ...,
         cluster_defaults: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_cluster_defaults", b"_cluster_defaults", "_default_storage", b"_default_storage", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_max_header_size", b"_max_header_size", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "cluster_defaults", b"cluster_defaults", "default_storage", b"default_storage", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "max_header_size", b"max_header_size", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "state_snapshots", b"state_snapshots", "system_reserved", b"system_reserved", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_address_command", b"_address_command", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_cluster_defaults", b"_cluster_defaults", "_default_storage", b"_default_storage", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_max_header_size", b"_max_header_size", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "address_command", b"address_command", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "cluster_defaults", b"cluster_defaults", "default_storage", b"default_storage", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "max_header_size", b"max_header_size", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "state_snapshots", b"state_snapshots", "system_reserved", b"system_reserved", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_cluster_defaults", b"_cluster_defaults", "_default_storage", b"_default_storage", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_max_header_size", b"_max_header_size", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "cluster_defaults", b"cluster_defaults", "default_storage", b"default_storage", "devices", b"devices", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "ingress_classes", b"ingress_classes", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "max_header_size", b"max_header_size", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "state_snapshots", b"state_snapshots", "system_reserved", b"system_reserved", "token_file", b"token_file", "trusted_proxies", b"trusted_proxies", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_address_command", b"_address_command", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_cluster_defaults", b"_cluster_defaults", "_default_storage", b"_default_storage", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_max_header_size", b"_max_header_size", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "address_command", b"address_command", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "cluster_defaults", b"cluster_defaults", "default_storage", b"default_storage", "devices", b"devices", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "ingress_classes", b"ingress_classes", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "max_header_size", b"max_header_size", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "shared_devices", b"shared_devices", "state_metrics", b"state_metrics", "state_snapshots", b"state_snapshots", "system_reserved", b"system_reserved", "token_file", b"token_file", "trusted_proxies", b"trusted_proxies", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__access_log: _TypeAlias = _typing.Literal["access_log"]  # noqa: Y015
     _WhichOneofArgType__access_log: _TypeAlias = _typing.Literal["_access_log", b"_access_log"]  # noqa: Y015
@@ -265,6 +279,8 @@ class MachineConfiguration(_message.Message):
     _WhichOneofArgType__acme_server: _TypeAlias = _typing.Literal["_acme_server", b"_acme_server"]  # noqa: Y015
     _WhichOneofReturnType__address: _TypeAlias = _typing.Literal["address"]  # noqa: Y015
     _WhichOneofArgType__address: _TypeAlias = _typing.Literal["_address", b"_address"]  # noqa: Y015
+    _WhichOneofReturnType__address_command: _TypeAlias = _typing.Literal["address_command"]  # noqa: Y015
+    _WhichOneofArgType__address_command: _TypeAlias = _typing.Literal["_address_command", b"_address_command"]  # noqa: Y015
     _WhichOneofReturnType__agent_token_file: _TypeAlias = _typing.Literal["agent_token_file"]  # noqa: Y015
     _WhichOneofArgType__agent_token_file: _TypeAlias = _typing.Literal["_agent_token_file", b"_agent_token_file"]  # noqa: Y015
     _WhichOneofReturnType__base_port: _TypeAlias = _typing.Literal["base_port"]  # noqa: Y015
@@ -331,6 +347,8 @@ class MachineConfiguration(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__acme_server) -> _WhichOneofReturnType__acme_server | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__address) -> _WhichOneofReturnType__address | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__address_command) -> _WhichOneofReturnType__address_command | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__agent_token_file) -> _WhichOneofReturnType__agent_token_file | None: ...
     @_typing.overload

@@ -24,7 +24,7 @@ from h9s.kubelet.runtime_choice import RUNTIMES
 from h9s.kubelet.settings import images as image_settings
 from h9s.kubelet.settings.backoff import BackoffPolicy
 from h9s.kubelet.settings.components import parse_components
-from h9s.kubelet.settings.devices import parse_devices
+from h9s.kubelet.settings.devices import parse_devices, parse_shares
 from h9s.kubelet.settings.eviction import (
     DEFAULT_TRANSITION_PERIOD,
     ENFORCEMENTS,
@@ -94,6 +94,11 @@ class Arguments:
         metavar="NAME=PATH",
         help="Offer the devices that match PATH, such as serial=/dev/ttyUSB*, as the resource h9s.io/NAME;"
         " may be repeated.",
+    )
+    share_device: tuple[str, ...] = _option(
+        multiple=True,
+        metavar="NAME=PODS",
+        help="How many pods may share each GPU (gpu=4), or each device of a --device; may be repeated.",
     )
     gpus: bool = _option(
         "--gpus/--no-gpus",
@@ -303,6 +308,7 @@ class Arguments:
             node_taints=parse_node_taints(self.node_taint),
             components=parse_components(self.component_metrics),
             devices=parse_devices(self.device),
+            device_shares=parse_shares(self.share_device, parse_devices(self.device)),
             device_folder=Path("/dev"),
             fence_config=fence_config,
             gpus=self.gpus and has_docker,

@@ -60,6 +60,14 @@ shared_options = combined(
         metavar="NAME=PATH",
         help="Offer devices to pods as h9s.io/NAME, such as serial=/dev/ttyUSB*. Repeatable.",
     ),
+    click.option(
+        "--share-device",
+        "shared_devices",
+        multiple=True,
+        metavar="NAME=PODS",
+        help="How many pods may share each GPU (gpu=4), or each device of a --device. Repeatable.  [default: "
+        "one, but stacks share GPUs without a limit]",
+    ),
     click.option("--gpus/--no-gpus", default=None, help="Whether pods can use NVIDIA GPUs.  [default: yes]"),
     click.option(
         "--image-gc-high-threshold",

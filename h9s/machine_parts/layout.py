@@ -172,6 +172,11 @@ class Layout:
         return self.run / "hangs"
 
     @property
+    def address_failures(self) -> Path:
+        """The file with the failed calls of the machine's address command."""
+        return self.run / "address-failures.json"
+
+    @property
     def lock(self) -> Path:
         """The file that the supervisor locks while it runs."""
         return self.run / "lock"

@@ -21,7 +21,7 @@ from h9s.ingress.acme.settings import AcmeSettings
 from h9s.ingress.settings import IngressSettings
 from h9s.kubelet.nodes.labels_and_taints import parse_node_labels, parse_node_taints
 from h9s.kubelet.settings import images as image_settings
-from h9s.kubelet.settings.devices import parse_devices
+from h9s.kubelet.settings.devices import parse_devices, parse_shares
 from h9s.kubelet.settings.eviction import eviction_policy
 from h9s.machine_parts.layout import DEFAULT_BASE_PORT, Ports
 from h9s.syntax.addresses import is_ip
@@ -70,6 +70,7 @@ class MachineSettings:
     node_labels: Mapping[str, str] = field(default_factory=dict)
     node_taints: tuple[str, ...] = ()
     devices: tuple[str, ...] = ()
+    shared_devices: tuple[str, ...] = ()
     gpus: bool = True
     #: Those of `IMAGE_GC_FIELDS` that are set.
     image_gc: Mapping[str, int | str] = field(default_factory=dict)
@@ -89,6 +90,9 @@ class MachineSettings:
     vip: str = ""
     #: The network interface for virtual addresses. If it is empty, that of `address` is used.
     interface: str = ""
+    #: The program that moves a provider's floating addresses, or "". It runs as root, so only the machine's
+    #: own file may name it.
+    address_command: str = ""
     ports: Ports = field(default_factory=Ports)
     metrics_host: str = "127.0.0.1"
     #: If one of these two is empty, the component uses its own default.
@@ -134,6 +138,8 @@ def load_settings(path: Path, options: machine_pb2.MachineConfiguration | None =
         configuration.network.ClearField("trusted_networks")
     configuration.MergeFrom(options)
     settings = replace(_settings(configuration, folder=path.parent), given=frozenset(given))
+    # A shared device may be named in the file and offered by an option, so this is checked after the merge.
+    parse_shares(settings.shared_devices, parse_devices(settings.devices))
     # The file may keep an ACME e-mail address while the ingress is off. Only the option requires an ingress.
     settings.acme.check(has_ingress=settings.ingress or not options.acme_email)
     _requests(options).require_ingress(settings.ingress)
@@ -158,6 +164,7 @@ def _settings(message: machine_pb2.MachineConfiguration, *, folder: Path) -> Mac
         node_labels=dict(message.node_labels),
         node_taints=tuple(message.node_taints),
         devices=tuple(message.devices),
+        shared_devices=tuple(message.shared_devices),
         gpus=message.gpus if message.HasField("gpus") else default.gpus,
         image_gc=_image_gc(message),
         eviction=_eviction(message),
@@ -172,6 +179,7 @@ def _settings(message: machine_pb2.MachineConfiguration, *, folder: Path) -> Mac
         else default.manage_firewall,
         default_storage=message.default_storage,
         vip=message.vip,
+        address_command=_path(folder, message.address_command),
         interface=message.interface,
         ports=ports,
         metrics_host=message.metrics_host or default.metrics_host,

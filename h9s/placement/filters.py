@@ -177,7 +177,7 @@ def _resources(requirements: PodRequirements, node: ObservedNode) -> list[Reason
             reasons.append(Reason("resources", summary, f"{summary}: {detail}", shortage, subject=name))
     for name, amount in requirements.extended:
         offered = node.extended.get(name, 0)
-        free = offered - node.extended_requested.get(name, 0)
+        free = node.free_for(requirements, name)
         # A node that cannot measure its disk offers no ephemeral storage, and is not limited by it.
         if amount > free and (name != EPHEMERAL_STORAGE or name in node.extended):
             show: Callable[[int], str] = _memory if name == EPHEMERAL_STORAGE else str

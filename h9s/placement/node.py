@@ -10,6 +10,7 @@ from h9s.api import conditions
 from h9s.api.cluster import releases
 from h9s.api.cluster.components import RUNTIME_READY
 from h9s.api.nodes import device_files
+from h9s.api.nodes.devices import GPU, UNLIMITED_GPU_SHARING
 from h9s.api.volumes import replication, storage
 from h9s.api.workloads.pods import Resources
 from h9s.errors import InvalidError
@@ -52,6 +53,9 @@ class ObservedNode:
     #: Other resources by name: how much it has, and how much is requested.
     extended: Mapping[str, int] = field(default_factory=dict)
     extended_requested: Mapping[str, int] = field(default_factory=dict)
+    #: Whether any number of the pods that share GPUs may use the same one, and how many GPUs they request.
+    has_unlimited_gpu_sharing: bool = False
+    shared_gpus: int = 0
     #: Whether the built-in provisioner can make volumes there.
     provisions_volumes: bool = False
     #: Whether it runs a version of h9s that is older than the previous release.
@@ -66,6 +70,16 @@ class ObservedNode:
         """The resources that are not requested yet. They are negative where a node shrank under its pods."""
         return self.allocatable.minus(self.requested)
 
+    def lets_share(self, pod: PodRequirements, resource: str) -> bool:
+        """Return whether the pod shares the resource without a limit here."""
+        return resource == GPU and pod.shares_gpus and self.has_unlimited_gpu_sharing
+
+    def free_for(self, pod: PodRequirements, resource: str) -> int:
+        """Return how much of an extended resource the pod can get. A GPU that is shared is taken for a pod
+        that needs its own, and still free for one that shares."""
+        free = self.extended.get(resource, 0) - self.extended_requested.get(resource, 0)
+        return free + self.shared_gpus if self.lets_share(pod, resource) else free
+
     def with_pod(self, requirements: PodRequirements) -> ObservedNode:
         """Return the node with one more pod on it, whether or not it fits."""
         return self.with_pods((requirements,))
@@ -74,6 +88,7 @@ class ObservedNode:
         """Return the node with these pods on it as well, whether or not they fit."""
         requested, nonzero_requested = self.requested, self.nonzero_requested
         count, host_ports, extended = self.pod_count, self.host_ports, self.extended_requested
+        shared_gpus = self.shared_gpus
         for pod in pods:
             requested = requested.plus(pod.requests)
             nonzero_requested = nonzero_requested.plus(pod.nonzero_requests)
@@ -81,6 +96,8 @@ class ObservedNode:
             count += 1
             for name, amount in pod.extended:
                 extended = {**extended, name: extended.get(name, 0) + amount}
+                if self.lets_share(pod, name):
+                    shared_gpus += amount
         return replace(
             self,
             requested=requested,
@@ -88,6 +105,7 @@ class ObservedNode:
             pod_count=count,
             host_ports=host_ports,
             extended_requested=extended,
+            shared_gpus=shared_gpus,
         )
 
 
@@ -120,6 +138,7 @@ def _observe(node: core_pb2.Node) -> ObservedNode:
             for name, amount in allocatable.items()
             if name not in ("cpu", "memory", "pods")
         },
+        has_unlimited_gpu_sharing=node.metadata.annotations.get(UNLIMITED_GPU_SHARING) == "true",
         is_too_old=releases.is_too_old(node.status.node_info.kubelet_version),
         offer=replication.offer_of(node),
         devices=device_files.present_on(node),

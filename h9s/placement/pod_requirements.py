@@ -12,6 +12,7 @@ from typing import NamedTuple
 from h9s._pb import core_pb2
 from h9s.api.cluster.components import MEMORY_PRESSURE
 from h9s.api.nodes import device_files
+from h9s.api.nodes.devices import shares_gpus
 from h9s.api.workloads import pods, resize
 from h9s.api.workloads.pods import Resources
 from h9s.errors import InvalidError
@@ -72,6 +73,8 @@ class PodRequirements:
     tolerations: tuple[Toleration, ...] = ()
     #: The device files that its node must have.
     devices: tuple[str, ...] = ()
+    #: Whether it shares its GPUs with other such pods.
+    shares_gpus: bool = False
     #: What is not valid in the pod's spec. Such a pod fits nowhere.
     error: str = ""
 
@@ -79,7 +82,7 @@ class PodRequirements:
     def static_part(self) -> PodRequirements:
         """The requirements without the resources and ports that the pod takes of a node. The filters in
         `filters.STATIC_FILTERS` read only this part."""
-        return replace(self, requests=NO_RESOURCES, host_ports=(), extended=())
+        return replace(self, requests=NO_RESOURCES, host_ports=(), extended=(), shares_gpus=False)
 
     def tolerating(self, toleration: Toleration) -> PodRequirements:
         """Return the requirements with one more toleration."""
@@ -102,7 +105,10 @@ def requirements_of(pod: core_pb2.Pod) -> PodRequirements:
     spec.CopyFrom(pod.spec)
     spec.node_name = ""
     devices = device_files.needed_by(pod.metadata.annotations)
-    return _requirements_of(spec.SerializeToString(deterministic=True), devices)
+    found = _requirements_of(spec.SerializeToString(deterministic=True), devices)
+    if found.extended and shares_gpus(pod.metadata.annotations):
+        return replace(found, shares_gpus=True)
+    return found
 
 
 def held_by(pod: core_pb2.Pod) -> PodRequirements:

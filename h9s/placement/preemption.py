@@ -400,9 +400,7 @@ class _Trial:
             # A resource that the pod does not request is no obstacle, even if it is overcommitted.
             room.append(free - requested if requested else math.inf)
         asked = dict(wanted.extended)
-        for name in self._extended:
-            free = node.extended.get(name, 0) - node.extended_requested.get(name, 0)
-            room.append(free - asked[name])
+        room += [node.free_for(wanted, name) - asked[name] for name in self._extended]
         for port in wanted.host_ports:
             conflicts = sum(map(port.conflicts, node.host_ports))
             room.append(-conflicts)
@@ -443,7 +441,9 @@ class _Trial:
         room = [1, *held.requests]
         if self._extended:
             extended = dict(held.extended)
-            room += [extended.get(name, 0) for name in self._extended]
+            for name in self._extended:
+                is_shared = self._node.lets_share(held, name) and self._node.lets_share(self._wanted, name)
+                room.append(0 if is_shared else extended.get(name, 0))
         if self._wanted.host_ports:
             room += [sum(map(port.conflicts, held.host_ports)) for port in self._wanted.host_ports]
         return room

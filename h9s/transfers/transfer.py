@@ -29,6 +29,7 @@ from h9s._pb.core_pb2 import Pod, PodSpec
 from h9s._pb.meta_pb2 import Condition
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import conditions
+from h9s.api.nodes.devices import GPU, SHARE_GPUS
 from h9s.api.stacks import stack_volumes
 from h9s.api.stacks.stack_volumes import ARCHIVE, PACK, REPLACE, UNPACK
 from h9s.api.volumes import replication, storage
@@ -237,6 +238,9 @@ class Transfer:
         spec.automount_service_account_token = False
         spec.termination_grace_period_seconds = 0
         container = spec.containers[0] if spec.containers else spec.containers.add()
+        # The helper asks for a GPU only to get to a machine that has one, so it must not wait for its own.
+        if GPU in container.resources.limits:
+            pod.metadata.annotations[SHARE_GPUS] = "true"
         container.name, container.image = _NAME, stack_volumes.HELPER_IMAGE
         container.image_pull_policy = "Never"
         container.volume_mounts.add(name="volume-0", mount_path=f"{PARENT}/{name}", sub_path=sub_path)

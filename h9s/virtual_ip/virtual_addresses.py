@@ -15,7 +15,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from typing import NoReturn
 
 from h9s._pb import coordination_pb2, core_pb2, meta_pb2
@@ -33,6 +33,7 @@ from h9s.clock import Clock
 from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within, time_limit
 from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError, TimeoutExpiredError
+from h9s.virtual_ip.address_command import AddressCommand
 from h9s.virtual_ip.interface import AddressInterface
 from h9s.virtual_ip.leases import HOLD_SECONDS, AddressLeases
 from h9s.virtual_ip.load_balancers import LoadBalancers, turns
@@ -70,6 +71,7 @@ _YIELD_SECONDS = 4.0
 _FIRST_ANNOUNCEMENTS = 5
 #: After that, it is announced once in this many renewals.
 _ANNOUNCEMENT_INTERVAL = 30
+_ALL_ADDRESSES = IPv4Network("0.0.0.0/0")
 
 
 class VirtualAddresses:
@@ -86,12 +88,15 @@ class VirtualAddresses:
         vip: str = "",
         api_server: str = "",
         why_prefer_others: Callable[[], str] = lambda: "",
+        command: AddressCommand | None = None,
     ) -> None:
         """Prepare to hold addresses.
 
         `vip` is the address of the control plane, and "" on workers. This machine may hold it while its own
         apiserver, at `api_server` ("host:port"), answers and knows a leader. `why_prefer_others` returns why
         another server would serve that address better, or "". `recorder` has to be running.
+
+        With a `command`, a provider routes the addresses to this machine, so they may be in any subnet.
         """
         self._client = client
         self._node_name = node_name
@@ -101,6 +106,7 @@ class VirtualAddresses:
         self._vip = vip
         self._api_server = api_server
         self._why_prefer_others = why_prefer_others
+        self._command = command
         self._changed = asyncio.Event()
         self._leases = AddressLeases(node_name)
         self._informer = Informer(
@@ -144,6 +150,8 @@ class VirtualAddresses:
             group.create_task(self._informer.run(), name="leases")
             group.create_task(self._load_balancers.run(), name="load-balancers")
             group.create_task(self._keep_holding(), name="addresses")
+            if self._command is not None:
+                group.create_task(self._command.run(), name="address-command")
         raise AssertionError("these tasks do not end")
 
     def _lease_changed(self, old: coordination_pb2.Lease | None, new: coordination_pb2.Lease | None) -> None:
@@ -263,8 +271,8 @@ class VirtualAddresses:
             return {}
         now = self._clock.monotonic()
         candidates = {
-            address: self._load_balancers.candidates(service, own.network)
-            for address, service in self._load_balancers.services(own.network).items()
+            address: self._load_balancers.candidates(service, self._reach(own))
+            for address, service in self._load_balancers.services(self._reach(own)).items()
         }
         due = {address: self._leases.free_at(address) for address in candidates}
         free = {address for address, at in due.items() if at <= now} - self._leases.assigned()
@@ -278,6 +286,10 @@ class VirtualAddresses:
         for address, count in nodes_ahead.items():
             due[address] = self._free_since[address] + count * _TURN_SECONDS
         return {address: at for address, at in due.items() if self._node_name in candidates[address]}
+
+    def _reach(self, own: IPv4Interface) -> IPv4Network:
+        """Return the range in which this machine can hold the addresses of Services."""
+        return own.network if self._command is None else _ALL_ADDRESSES
 
     async def _why_not_vip(self) -> str:
         """Return why this server may not hold the control plane's address, or "". The apiserver is asked only
@@ -310,7 +322,10 @@ class VirtualAddresses:
     async def _add(self, addresses: Collection[str]) -> None:
         """Hold addresses that the Leases have just assigned to this machine, unless a machine outside the
         cluster uses them. The next step gives up the addresses that are in use."""
-        users = await self._interface.find_users({IPv4Address(address) for address in addresses})
+        users: dict[IPv4Address, str] = {}
+        # A provider that routes an address may answer ARP for it, which says nothing about other users.
+        if self._command is None:
+            users = await self._interface.find_users({IPv4Address(address) for address in addresses})
         for address in addresses:
             if hardware_address := users.get(IPv4Address(address)):
                 if address not in self._in_use:
@@ -331,7 +346,7 @@ class VirtualAddresses:
         about: ApiObject = core_pb2.Node(metadata=meta_pb2.ObjectMeta(name=self._node_name))
         own = self._interface.own_address()
         if address != self._vip and own is not None:
-            about = self._load_balancers.services(own.network).get(address, about)
+            about = self._load_balancers.services(self._reach(own)).get(address, about)
         self._recorder.record(about, "Warning", "AddressInUse", message)
 
     # -- holding them
@@ -359,6 +374,8 @@ class VirtualAddresses:
         self._interface.hold([IPv4Address(address) for address in self._held], seconds=seconds)
         # If this process was frozen until now, the addresses may be another machine's.
         self._drop_expired()
+        if self._command is not None:
+            self._command.follow(self._held)
         announced = [
             IPv4Address(address)
             for address, count in self._held.items()
@@ -377,6 +394,8 @@ class VirtualAddresses:
         for address in addresses:
             logger.info("%s %s%s", what, address, f": {why}" if why else "")
             del self._held[address]
+        if addresses and self._command is not None:
+            self._command.follow(self._held)
         self._remove(addresses)
 
     def _remove(self, addresses: Collection[str]) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from h9s.api.nodes.devices import GPU, SHARE_GPUS
 from h9s.api.stacks import stack_labels
 from h9s.compose.conversion import extras
 from h9s.compose.conversion.context import Service
@@ -27,7 +28,6 @@ _SIGNALS = {
         start=1,
     )
 }
-_GPU = "nvidia.com/gpu"
 #: The printable ASCII characters except `=`.
 _VARIABLE_NAME = re.compile(r"[ -<>-~]+")
 _SWARM_TEMPLATE = re.compile(r"\{\{ *\.(?:Service|Node|Task)\.")
@@ -273,8 +273,11 @@ def _resources(service: Service) -> None:
             gpus += count
         else:
             limits[kind if "/" in kind else f"h9s.io/{kind}"] = str(count)
+    if gpus:
+        # Under Docker, any number of containers can use the same GPU.
+        service.annotations[SHARE_GPUS] = "true"
     service.container["resources"] = {
-        "limits": limits | ({_GPU: str(gpus)} if gpus else {}),
+        "limits": limits | ({GPU: str(gpus)} if gpus else {}),
         "requests": requests,
     }
 
@@ -297,7 +300,7 @@ def _gpus(keys: Keys) -> int:
         return 0
     if ids:
         keys.note(
-            "device_ids", f"the container gets {len(ids)} of its machine's free GPUs, not specific ones"
+            "device_ids", f"the container gets {len(ids)} of its machine's least used GPUs, not specific ones"
         )
         return len(ids)
     if str(count).lower() in ("all", "-1"):

@@ -2,13 +2,15 @@
 
 A pod holds as many devices as the scheduler has counted for it, from the start of its first container until
 it has ended. Each container has fixed positions among them. Containers that run at the same time never share
-a position; an init container uses those of the containers that start after it.
+a position; an init container uses those of the containers that start after it. The devices of one pod all
+differ, also if it shares them with other pods.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from h9s._pb import core_pb2
@@ -26,6 +28,30 @@ class Device(NamedTuple):
     name: str
     identity: str
     group: int = 0
+
+
+class Hold(NamedTuple):
+    """A pod's use of a device. `limit` is how many pods may use the device while this one does."""
+
+    identity: str
+    limit: float
+
+
+def busy_devices(holds: Sequence[Hold], limit: float) -> set[str]:
+    """Return the identities of the devices that have no place for one more pod, which has this `limit`."""
+    users = Counter(each.identity for each in holds)
+    return {each.identity for each in holds if users[each.identity] >= min(limit, each.limit)}
+
+
+def least_used_first(present: Iterable[Device], holds: Iterable[Hold]) -> list[Device]:
+    """Return the devices in the order in which they are given out, which spreads the pods over them."""
+    users = Counter(each.identity for each in holds)
+    return sorted(present, key=lambda device: users[device.identity])
+
+
+def device_count(pod: core_pb2.Pod, resource: str) -> int:
+    """Return how many devices of the resource the pod holds."""
+    return max((each.stop for each in positions(pod, resource).values()), default=0)
 
 
 def positions(pod: core_pb2.Pod, resource: str) -> dict[str, range]:
@@ -76,13 +102,17 @@ def variable_name(resource: str) -> str:
 
 
 def extended_capacity(
-    stored: Mapping[str, str], present: Mapping[str, Sequence[Device]], retired: Collection[str]
+    stored: Mapping[str, str],
+    present: Mapping[str, Sequence[Device]],
+    retired: Collection[str],
+    shares: Mapping[str, int],
 ) -> dict[str, str]:
     """Return the node's extended resources: its devices, and what others have put into its `stored` capacity.
-    `retired` are the resources that the howbelet no longer offers."""
+    `retired` are the resources that the howbelet no longer offers, and `shares` says how many pods may
+    share a device."""
     # Only extended resources have a "/" in their names, unlike `cpu` or `memory`.
     others = {name: amount for name, amount in stored.items() if "/" in name and name not in retired}
-    return others | {name: str(len(found)) for name, found in present.items()}
+    return others | {name: str(len(found) * shares.get(name, 1)) for name, found in present.items()}
 
 
 def _count(container: core_pb2.Container, resource: str) -> int:

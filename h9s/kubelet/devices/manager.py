@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
 from h9s._pb import core_pb2
-from h9s.api.nodes.devices import GPU, PREFIX
+from h9s.api.nodes.devices import GPU, PREFIX, shares_gpus
+from h9s.api.workloads import pods
 from h9s.client.events import EventSeverity
 from h9s.files.checkpoint import json_checkpoint
 from h9s.kubelet.containers.run_options import DeviceError
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.devices import assignment, discovery
-from h9s.kubelet.devices.assignment import Device
+from h9s.kubelet.devices.assignment import Device, Hold
 from h9s.kubelet.runtime.configs import ContainerDevices, DeviceFile
 
 logger = logging.getLogger(__name__)
@@ -53,6 +55,7 @@ class DeviceManager:
         self._context = context
         self._file = json_checkpoint(context.data_dir / "devices.json", _parse)
         self._patterns = context.settings.devices
+        self._shares = context.settings.device_shares
         self._wake = wake
         self._on_offer = on_offer
         self._has_driver = discovery.has_nvidia_driver()
@@ -63,7 +66,8 @@ class DeviceManager:
         #: A resource is missing until its devices have been looked for.
         self._present: Devices = {}
         #: `_known` has all resources that this node has ever offered, and `_held` the devices of pods by uid.
-        self._known, self._held = self._file.load() or (set(), {})
+        #: `_sharing` has the uids of those pods that share their GPUs.
+        self._known, self._held, self._sharing = self._file.load() or (set(), {}, set())
         #: The uids of the pods that could not get their devices.
         self._waiting: set[str] = set()
         self._warned_messages: set[str] = set()
@@ -71,7 +75,7 @@ class DeviceManager:
 
     def capacity(self, stored: Mapping[str, str]) -> dict[str, str]:
         """Return the node's extended resources. `stored` is the capacity in its object."""
-        return assignment.extended_capacity(stored, self._present, self._known - self._offered)
+        return assignment.extended_capacity(stored, self._present, self._known - self._offered, self._shares)
 
     def uids(self) -> set[str]:
         """Return the uids of the pods that hold devices or wait for some."""
@@ -115,6 +119,7 @@ class DeviceManager:
         if uid in self._held:
             async with self._lock:
                 self._held.pop(uid, None)
+                self._sharing.discard(uid)
                 await self._save_or_log()
             self._wake_waiting()
 
@@ -134,17 +139,21 @@ class DeviceManager:
         uid = pod.metadata.uid
         async with self._lock:
             before = self._held.get(uid, {})
-            busy = self._held_by_others(uid)
+            holds = self._held_by_others(uid)
+            is_sharing = shares_gpus(pod.metadata.annotations)
             after: Devices = {}
             of_container: Devices = {}
             for resource in resources:
                 # The pod holds one list of `count` devices for this resource. Each container uses a range of
                 # positions in that list, and `needed` is the range of this container.
-                positions = assignment.positions(pod, resource)
-                needed = positions.get(container, range(0))
-                count = max(r.stop for r in positions.values())
+                needed = assignment.positions(pod, resource).get(container, range(0))
+                count = assignment.device_count(pod, resource)
                 held = before.get(resource, [])
-                present = self._present.get(resource, [])
+                present = assignment.least_used_first(self._present.get(resource, []), holds)
+                limit = self._limit(resource, is_sharing=is_sharing)
+                busy = assignment.busy_devices(holds, limit)
+                if limit == math.inf and not held:
+                    busy |= self._gpus_to_keep_free(holds, beside=count, busy=busy)
                 found = assignment.assign(held, count=count, needed=needed, present=present, busy=busy)
                 if found is None:
                     self._waiting.add(uid)
@@ -152,25 +161,48 @@ class DeviceManager:
                 after[resource] = found
                 if needed:
                     of_container[resource] = found[needed.start : needed.stop]
-            if after != before:
+            sharing = self._sharing | {uid} if is_sharing else self._sharing - {uid}
+            if (after, sharing) != (before, self._sharing):
                 try:
-                    await self._save({**self._held, uid: after})
+                    await self._save({**self._held, uid: after}, sharing)
                 except OSError as error:
                     raise DeviceError(f"cannot record which devices the pod gets: {error}") from error
-                self._held[uid] = after
+                self._held[uid], self._sharing = after, sharing
                 # The pod may have given up a device that another one waits for.
                 self._waiting.discard(uid)
                 self._wake_waiting()
         return of_container
 
-    def _held_by_others(self, uid: str) -> set[str]:
-        """Return the identities of the devices that all other pods hold."""
-        identities: set[str] = set()
+    def _limit(self, resource: str, *, is_sharing: bool) -> float:
+        """Return how many pods may use one device of the resource. `is_sharing` says whether the pod that
+        asks shares its GPUs."""
+        if resource in self._shares:
+            return self._shares[resource]
+        return math.inf if resource == GPU and is_sharing else 1
+
+    def _held_by_others(self, uid: str) -> list[Hold]:
+        """Return the devices that all other pods hold, once for each pod."""
+        holds: list[Hold] = []
         for other, held in self._held.items():
             if other != uid:
-                for found in held.values():
-                    identities.update(device.identity for device in found)
-        return identities
+                for resource, found in held.items():
+                    limit = self._limit(resource, is_sharing=other in self._sharing)
+                    holds += [Hold(device.identity, limit) for device in found]
+        return holds
+
+    def _gpus_to_keep_free(self, holds: Sequence[Hold], *, beside: int, busy: set[str]) -> set[str]:
+        """Return the unused GPUs that a sharing pod leaves to pods that need their own and are still
+        starting. The sharing pod needs `beside` GPUs, and at least so many are left to it."""
+        promised = 0
+        for uid in self._context.desired.uids() - self._held.keys():
+            pod = self._context.desired.get(uid)
+            if pod is not None and not (shares_gpus(pod.metadata.annotations) or pods.is_terminal(pod)):
+                promised += assignment.device_count(pod, GPU)
+        usable = [one.identity for one in self._present.get(GPU, []) if one.identity not in busy]
+        used = {each.identity for each in holds}
+        unused = [identity for identity in usable if identity not in used]
+        spare = max(len(usable) - beside, 0)
+        return set(unused[: min(promised, spare)])
 
     def _shortage(self, resource: str, count: int, held: Sequence[Device], busy: set[str]) -> str:
         """Return the message that says why a pod cannot get `count` devices of this resource. `held` are
@@ -185,12 +217,13 @@ class DeviceManager:
         taken = sum(device.identity in busy for device in present)
         return f"the pod needs {count} of {resource}: {len(present)} plugged in, {taken} held by other pods"
 
-    async def _save(self, held: Mapping[str, Devices]) -> None:
-        await asyncio.to_thread(self._file.save, {"resources": sorted(self._known), "pods": held})
+    async def _save(self, held: Mapping[str, Devices], sharing: set[str]) -> None:
+        content = {"resources": sorted(self._known), "pods": held, "sharing": sorted(sharing)}
+        await asyncio.to_thread(self._file.save, content)
 
     async def _save_or_log(self) -> None:
         try:
-            await self._save(self._held)
+            await self._save(self._held, self._sharing)
         except OSError as error:
             # An outdated file does no harm: the next howbelet releases the devices of pods that are gone.
             logger.warning("cannot write %s: %s", self._file.path, error)
@@ -233,13 +266,20 @@ class DeviceManager:
     def _announce(self, resource: str, before: Sequence[Device] | None, now: Sequence[Device]) -> None:
         """Record an event for each device that has come or gone. `before` is None at the first look, and then
         only the missing devices that pods hold are recorded."""
-        holders = {one.name: uid for uid, held in self._held.items() for one in held.get(resource, ())}
+        holders: dict[str, list[str]] = {}
+        for uid, held in self._held.items():
+            for one in held.get(resource, ()):
+                holders.setdefault(one.name, []).append(uid)
         old = set(holders) if before is None else {one.name for one in before}
         new = {one.name for one in now}
         for name in sorted(old - new):
-            pod = self._context.desired.get(holders[name]) if name in holders else None
+            desired = self._context.desired
+            users = [pod for pod in map(desired.get, holders.get(name, ())) if pod is not None]
             message = f"{name} ({resource}) was unplugged from node {self._context.settings.node_name}"
-            self._record(pod or self._context.node, "Warning", "DeviceUnplugged", message)
+            for pod in users:
+                self._record(pod, "Warning", "DeviceUnplugged", message)
+            if not users:
+                self._record(self._context.node, "Warning", "DeviceUnplugged", message)
         if before is None:
             return
         for name in sorted(new - old):
@@ -257,9 +297,10 @@ class DeviceManager:
         self._context.recorder.record(about, kind, reason, message)
 
 
-def _parse(content: Any) -> tuple[set[str], dict[str, Devices]]:
+def _parse(content: Any) -> tuple[set[str], dict[str, Devices], set[str]]:
     held = {
         uid: {resource: [Device(*fields) for fields in found] for resource, found in devices.items()}
         for uid, devices in content["pods"].items()
     }
-    return set(content["resources"]), held
+    # Earlier releases have shared nothing, and write no such list.
+    return set(content["resources"]), held, set(content.get("sharing", ()))

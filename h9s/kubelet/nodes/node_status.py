@@ -18,6 +18,7 @@ from h9s.api import conditions
 from h9s.api.cluster.components import RUNTIME_READY
 from h9s.api.network.client_addresses import OPTIONAL_FEATURE
 from h9s.api.nodes import scrape_ports
+from h9s.api.nodes.devices import GPU, UNLIMITED_GPU_SHARING
 from h9s.api.nodes.released_clients import DECLARED_FEATURES
 from h9s.api.stacks import updates
 from h9s.api.volumes import snapshots, storage
@@ -131,6 +132,8 @@ def node_annotations(settings: HowbeletSettings) -> dict[str, str]:
     directory = settings.local_path_directory
     found = {storage.LOCAL_PATH_DIRECTORY: directory, snapshots.NODE_SUPPORT: "true"} if directory else {}
     found[updates.NODE_SUPPORT] = "true"
+    if settings.gpus:
+        found[UNLIMITED_GPU_SHARING] = "false" if GPU in settings.device_shares else "true"
     if settings.scrape_port:
         found[scrape_ports.ANNOTATION] = str(settings.scrape_port)
     return found

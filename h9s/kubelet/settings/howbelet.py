@@ -73,6 +73,8 @@ class HowbeletSettings:
     #: The machine's other components, whose metrics the node serves too.
     components: tuple[Component, ...] = ()
     devices: tuple[DevicePattern, ...] = ()
+    #: How many pods may share each device, for the resources that the machine gives a number for.
+    device_shares: Mapping[str, int] = field(default_factory=dict)
     #: The folder whose device files the Node lists. Without one, the node is taken to have every device.
     device_folder: Path | None = None
     #: Whether the node offers the machine's GPUs.

@@ -32,7 +32,8 @@ def local_findings(files: MachineFiles, own: OwnAddress) -> list[Verdict]:
     if not is_local(settings.address or own.ip):
         return [lost_address(files, replace(own, ip=settings.address or own.ip), host_addresses())]
     interface = settings.interface or own.device
-    has_vip = files.is_server and settings.vip and interface
+    # An address that the machine's command moves can be in any subnet.
+    has_vip = files.is_server and settings.vip and interface and not settings.address_command
     if has_vip and (error := virtual_ip_error(settings.vip, interface=interface, is_new=False)):
         step = "choose a free address in that subnet, and run `h9s server --install --vip ADDRESS`"
         return [fault(f"the virtual address no longer fits: {error}", f"{step} on each server")]

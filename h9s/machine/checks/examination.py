@@ -24,6 +24,7 @@ from h9s.errors import H9sError
 from h9s.local_cluster.layout import default_state_dir
 from h9s.machine import clones
 from h9s.machine.checks import control_plane
+from h9s.machine.checks.address_command import address_command_findings
 from h9s.machine.checks.addresses import left_behind, local_findings, separation
 from h9s.machine.checks.certificates import (
     authority_findings,
@@ -133,6 +134,7 @@ async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
     checks = await asyncio.gather(
         _identity(files, clock),
         _address(files),
+        asyncio.to_thread(_address_command, files),
         _processes(files, reached, clock),
         asyncio.to_thread(check_python, own_version()),
         _disk(files, clock),
@@ -162,6 +164,12 @@ async def _address(files: MachineFiles) -> list[Check]:
         return []
     summary = f"{own.ip}; before, it was {own.former}" if own.former else own.ip
     return [Check("address", summary, tuple(await asyncio.to_thread(local_findings, files, own)))]
+
+
+def _address_command(files: MachineFiles) -> list[Check]:
+    if not (program := files.settings.address_command):
+        return []
+    return [Check("floating", f"{program} has reported no failure", tuple(address_command_findings(files)))]
 
 
 async def _processes(files: MachineFiles, reached: Reached, clock: Clock) -> list[Check]:

@@ -141,7 +141,9 @@ def preflight_findings(
         )
     if facts.vip_error:
         yield fault(
-            facts.vip_error, "choose a free address in the machines' network with --vip and --interface"
+            facts.vip_error,
+            "choose a free address in the machines' network with --vip and --interface; "
+            f"for a provider's floating address, first set `addressCommand` in {layout.configuration}",
         )
     if facts.interface_error:
         yield fault(facts.interface_error, "use --interface to choose one that `ip link` lists")
@@ -272,7 +274,12 @@ def vip_error(settings: MachineSettings, address: str) -> str:
     blocks."""
     try:
         interface = settings.interface or interface_of(address)
-        return virtual_ip_error(settings.vip, interface=interface, is_new=not settings.join)
+        return virtual_ip_error(
+            settings.vip,
+            interface=interface,
+            is_new=not settings.join,
+            is_routed=bool(settings.address_command),
+        )
     except (UsageError, OSError) as error:
         return str(error)
 

@@ -62,6 +62,7 @@ from h9s.programs.hangs.records import HangRecords
 from h9s.proxy.local_api import LocalApi
 from h9s.syntax.addresses import format_address
 from h9s.virtual_ip.address_check import interface_of
+from h9s.virtual_ip.address_command import AddressCommand, failures_file
 from h9s.virtual_ip.better_holders import why_others_serve_better
 from h9s.virtual_ip.interface import KernelInterface
 from h9s.virtual_ip.virtual_addresses import VirtualAddresses
@@ -134,6 +135,7 @@ async def _serve(
             vip=settings.vip if is_server else "",
             api_server=own_server,
             why_prefer_others=partial(_why_prefer_others, gateway, gateways, server_nodes, settings, layout),
+            command=_address_command(settings, layout, recorder),
         )
         group.create_task(virtual_addresses.run(), name="virtual-addresses")
         handover = hand_over_at_shutdown(
@@ -193,6 +195,18 @@ async def _serve(
             # on, unless an administrator has decided.
             if settings.acme.email:
                 group.create_task(allow_acme(client), name="acme")
+
+
+def _address_command(
+    settings: MachineSettings, layout: Layout, recorder: EventRecorder
+) -> AddressCommand | None:
+    if not settings.address_command:
+        return None
+    # The file is small, and in memory like all of /run, so writing it does not hold up the event loop.
+    report = partial(failures_file(layout.address_failures).try_save, what="the address command's failures")
+    return AddressCommand(
+        settings.address_command, node_name=settings.node_name, recorder=recorder, report=report
+    )
 
 
 def _why_prefer_others(

@@ -65,6 +65,7 @@ def options_of(
             settings.node_labels[name] = value
         settings.node_taints.extend(options["node_taint"])
         settings.devices.extend(options["device"])
+        settings.shared_devices.extend(options["share_device"])
         defaults = parse_options(HOWBELET_PROGRAM, ())
         for name in ("gpus", *IMAGE_GC_FIELDS, *EVICTION_FIELDS):
             if options[name] != defaults[name]:

@@ -30,6 +30,7 @@ pytestmark = [
 ]
 
 VIP = "192.168.77.240"
+FLOATING = "203.0.113.9"
 SWITCH = "192.168.77.1"
 ROOT = Path(__file__).parents[3]
 
@@ -50,9 +51,9 @@ class Host:
         self.namespace.run("ip", "address", "add", f"192.168.77.{10 + number}/24", "dev", "eth0")
         self.namespace.run("ip", "link", "set", "eth0", "up")
 
-    def start(self, config: Path) -> None:
+    def start(self, config: Path, address: str = VIP, *command: str) -> None:
         module = "tests.integration.virtual_ip.machine"
-        self.process = start(self.namespace, module, str(config), config.stem, "eth0", VIP)
+        self.process = start(self.namespace, module, str(config), config.stem, "eth0", address, *command)
 
     def signal(self, number: int) -> None:
         assert self.process is not None
@@ -133,6 +134,34 @@ def test_the_address_leaves_machines_that_are_frozen_or_cut_off(
     check_the_address_leaves_a_frozen_machine_for_good(machines, client, first, second)
     check_the_address_leaves_a_machine_that_is_cut_off_for_good(machines, first, second)
     check_a_stopped_holder_gives_the_address_up(machines, first, second)
+
+
+def test_a_command_routes_a_floating_address_to_its_holder(
+    switch: NetworkNamespace, hosts: list[Host], configs: list[Path], tmp_path: Path
+) -> None:
+    """The switch is the provider: it reaches the address only by a route. The command hangs at `release`."""
+    machines = {f"192.168.77.{10 + number}": hosts[number] for number in range(2)}
+    for (own, machine), config in zip(machines.items(), configs, strict=True):
+        command = tmp_path / f"move-to-{own}"
+        route = f'ip netns exec {switch.name} ip route replace "$2" via {own}'
+        command.write_text(f'#!/bin/sh\n[ "$1" = take ] || exec sleep 600\nexec {route}\n')
+        command.chmod(0o700)
+        machine.start(config, FLOATING, str(command))
+
+    def routed_to() -> str:
+        return "".join(switch.run("ip", "route", "show", FLOATING).split()[2:3])
+
+    block_until(routed_to)
+    first = routed_to()
+    # A refusal shows that the holder's kernel has answered.
+    with pytest.raises(ConnectionRefusedError):
+        switch.call(lambda: connect(FLOATING))
+    stopped = machines[first]
+    stopped.signal(signal.SIGTERM)
+    block_until(lambda: routed_to() != first)
+    with pytest.raises(ConnectionRefusedError):
+        switch.call(lambda: connect(FLOATING))
+    block_until(lambda: stopped.process is not None and stopped.process.poll() == 0)
 
 
 def check_the_holder_answers_for_the_address(client, first):

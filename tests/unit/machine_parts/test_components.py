@@ -51,6 +51,7 @@ def test_settings_reach_the_howbelet():
         node_labels={"zone": "a"},
         node_taints=("gpu=yes:NoSchedule",),
         devices=("serial=/dev/ttyUSB*",),
+        shared_devices=("serial=2",),
         gpus=False,
         image_gc={"image_gc_scope": "pulled"},
         runtime="process",
@@ -61,7 +62,7 @@ def test_settings_reach_the_howbelet():
     assert "--node-label=zone=a" in given
     assert {"--device=serial=/dev/ttyUSB*", "--no-gpus", "--image-gc-scope=pulled"} <= set(given)
     assert "--dns-patience=60" in given
-    assert "--node-taint=gpu=yes:NoSchedule" in given
+    assert {"--node-taint=gpu=yes:NoSchedule", "--share-device=serial=2"} <= set(given)
     pairs = list(itertools.pairwise(given))
     assert ("--runtime", "process") in pairs
     assert ("--pod-network", "engine") in pairs

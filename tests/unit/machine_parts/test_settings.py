@@ -24,6 +24,20 @@ def test_every_setting_is_optional(tmp_path):
         assert (settings.state_snapshots.every_hours, settings.state_snapshots.keep) == (12, 5)
 
 
+def test_a_device_that_an_option_offers_can_be_shared_in_the_file(tmp_path):
+    settings = load(tmp_path, "sharedDevices: [video=3, gpu=2]", devices=["video=/dev/dri/renderD*"])
+    assert settings.shared_devices == ("video=3", "gpu=2")
+
+
+@pytest.mark.parametrize(
+    ("share", "message"),
+    [("gpu", "write NAME=PODS"), ("gpu=0", "with 1 to 1000 pods"), ("vido=2", "valid names are gpu, video")],
+)
+def test_a_wrong_shared_device_is_refused(tmp_path, share, message):
+    with pytest.raises(UsageError, match=message):
+        load(tmp_path, devices=["video=/dev/dri/renderD*"], shared_devices=[share])
+
+
 def test_options_come_before_the_file(tmp_path):
     text = "join: [h1, h2]\nvip: 10.0.0.1\nbackups: {everyHours: 0}\n"
     settings = load(tmp_path, text, join=["h3:9403"], base_port=9400)

@@ -12,6 +12,7 @@ from h9s._pb import core_pb2, meta_pb2, network_pb2, services_pb2
 from h9s.client import EventRecorder
 from h9s.errors import TimeoutExpiredError
 from h9s.testing.fake_api import FakeApi
+from h9s.virtual_ip.address_command import AddressCommand, Failure, Runner
 from h9s.virtual_ip.virtual_addresses import VirtualAddresses
 from tests.builders.nodes import node
 from tests.unit.client.virtual import new_client
@@ -105,9 +106,11 @@ class Link(FakeApi):
 
 
 class Machine:
-    """`server`: its own apiserver; "": it is a worker."""
+    """`server`: its own apiserver; "": it is a worker. `command` stands in for its address command."""
 
-    def __init__(self, api: FakeApi, network: Network, name: str, *, server: str = "") -> None:
+    def __init__(
+        self, api: FakeApi, network: Network, name: str, *, server: str = "", command: Runner | None = None
+    ) -> None:
         self.name = name
         self.link = Link(api)
         self.network = network
@@ -116,6 +119,12 @@ class Machine:
         client = new_client(self.link, seed=next(_seeds))
         self.recorder = EventRecorder(client, "test")
         self.prefers_others = False
+        self.failures: list[Failure] = []
+        address_command = None
+        if command is not None:
+            address_command = AddressCommand(
+                name, node_name=name, recorder=self.recorder, report=self._note_failures, run=command
+            )
         self.addresses = VirtualAddresses(
             client,
             node_name=name,
@@ -125,8 +134,12 @@ class Machine:
             vip=VIP if server else "",
             api_server=server,
             why_prefer_others=lambda: "its gateway is not ready" if self.prefers_others else "",
+            command=address_command,
         )
         self.task = asyncio.create_task(self.addresses.run())
+
+    def _note_failures(self, failures: list[Failure]) -> None:
+        self.failures = failures
 
     async def stop(self) -> None:
         self.task.cancel()

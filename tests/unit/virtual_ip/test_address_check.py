@@ -25,3 +25,10 @@ def test_an_address_of_the_subnet_fits(address):
 )
 def test_others_do_not(address, error):
     assert error in subnet_error(address, OWN, interface="eth0")
+
+
+def test_an_address_that_a_provider_routes_may_be_in_any_subnet():
+    own = [IPv4Interface("198.51.100.7/32"), IPv4Interface("10.0.0.2/24")]
+    assert "is not an address for machines" in subnet_error("203.0.113.9", own, interface="eth0")
+    assert subnet_error("203.0.113.9", own, interface="eth0", is_routed=True) == ""
+    assert "own address" in subnet_error("10.0.0.2", own, interface="eth0", is_routed=True)

@@ -295,6 +295,7 @@ def test_deploy():
         "limits": {"cpu": "500m", "memory": "1536Mi", "nvidia.com/gpu": "2"},
         "requests": {"cpu": "0", "memory": "20Mi"},
     }
+    assert found.template()["metadata"]["annotations"]["h9s.io/share-gpus"] == "true"
     required = found.template()["spec"]["affinity"]["nodeAffinity"][
         "requiredDuringSchedulingIgnoredDuringExecution"
     ]

@@ -53,7 +53,7 @@ def test_a_new_link_to_a_device_file_that_a_container_still_has_is_not_free():
 
 def test_resources_that_others_have_put_on_the_node_stay():
     stored = {"cpu": "2", "example.com/licence": "4", "h9s.io/old": "1", "h9s.io/serial": "3"}
-    found = extended_capacity(stored, {"h9s.io/serial": []}, {"h9s.io/old"})
+    found = extended_capacity(stored, {"h9s.io/serial": []}, {"h9s.io/old"}, {})
     assert found == {"example.com/licence": "4", "h9s.io/serial": "0"}
 
 

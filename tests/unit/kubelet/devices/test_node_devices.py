@@ -13,7 +13,7 @@ from h9s.kubelet.devices import discovery
 from h9s.kubelet.devices.assignment import Device
 from h9s.kubelet.docker.engine_requests import container_body
 from h9s.kubelet.docker.labels import Owner
-from h9s.kubelet.settings.devices import parse_devices
+from h9s.kubelet.settings.devices import parse_devices, parse_shares
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import assigned_pod
@@ -40,9 +40,9 @@ def plugged(monkeypatch):
 
 
 @asynccontextmanager
-async def running(tmp_path):
+async def running(tmp_path, **options):
     node = Node(tmp_path)
-    await node.start(**OPTIONS)
+    await node.start(**OPTIONS, **options)
     try:
         yield node
     finally:
@@ -159,3 +159,82 @@ async def test_a_device_that_cannot_be_recorded_is_not_given(tmp_path, plugged):
             lambda: any("cannot record" in each[1] for each in events(node, "DeviceUnavailable")), seconds=5
         )
         assert not node.running()
+
+
+def sharing(name):
+    pod = asking(name, GPU)
+    pod.metadata.annotations["h9s.io/share-gpus"] = "true"
+    return pod
+
+
+async def start_with_gpus(node, pod):
+    """Start the pod, and return the GPUs that Docker would be asked for."""
+    node.put(pod)
+    container = f"main-{pod.metadata.name}-0"
+    await until(lambda: container in node.running(), seconds=5)
+    body = container_body(node.runtime.configs[container], owner=Owner("c", "n1"))
+    return body["HostConfig"]["DeviceRequests"][0]["DeviceIDs"]
+
+
+async def is_refused(node, pod):
+    node.put(pod)
+    name = pod.metadata.name
+    await until(lambda: any(each[0] == name for each in events(node, "DeviceUnavailable")), seconds=5)
+    return f"main-{name}-0" not in node.running()
+
+
+@virtual
+async def test_sharing_pods_are_spread_over_the_gpus_also_after_a_restart_of_the_howbelet(tmp_path, plugged):
+    async with running(tmp_path) as node:
+        given = [await start_with_gpus(node, sharing(name)) for name in "abc"]
+        assert given == [["GPU-a"], ["GPU-b"], ["GPU-a"]]
+        assert node.node().metadata.annotations["h9s.io/unlimited-gpu-sharing"] == "true"
+        await node.stop()
+        await node.start(**OPTIONS)
+        assert await start_with_gpus(node, sharing("d")) == ["GPU-b"]
+        assert await is_refused(node, asking("own", GPU))
+
+
+@virtual
+async def test_a_pod_that_does_not_share_keeps_its_gpu_to_itself(tmp_path, plugged):
+    async with running(tmp_path) as node:
+        assert await start_with_gpus(node, asking("own", GPU)) == ["GPU-a"]
+        assert [await start_with_gpus(node, sharing(name)) for name in "ab"] == [["GPU-b"], ["GPU-b"]]
+
+
+@virtual
+async def test_sharing_pods_leave_a_gpu_to_a_pod_that_starts_with_them(tmp_path, plugged):
+    async with running(tmp_path) as node:
+        for pod in (sharing("a"), sharing("b"), asking("own", GPU)):
+            node.put(pod)
+        await until(lambda: len(node.running()) == 3, seconds=5)
+        a, b, own = (node.runtime.configs[f"main-{name}-0"].devices.gpus for name in ("a", "b", "own"))
+        assert a == b != own
+
+
+@virtual
+async def test_the_machines_number_limits_all_pods_alike(tmp_path, plugged):
+    shares = parse_shares(["gpu=2", "serial=3"], OPTIONS["devices"])
+    async with running(tmp_path, device_shares=shares) as node:
+        pods = (asking("a", GPU), asking("b", GPU), sharing("c"), asking("d", GPU))
+        assert [await start_with_gpus(node, pod) for pod in pods] == [["GPU-a"], ["GPU-b"]] * 2
+        assert await is_refused(node, sharing("e"))
+        for name, path in (("f", "/dev/ttyUSB0"), ("g", "/dev/ttyUSB1"), ("h", "/dev/ttyUSB0")):
+            node.put(asking(name))
+            assert await files_of(node, name) == [path]
+        stored = node.node()
+        assert (stored.status.allocatable[GPU], stored.status.allocatable[SERIAL]) == ("4", "6")
+        assert stored.metadata.annotations["h9s.io/unlimited-gpu-sharing"] == "false"
+
+
+@virtual
+async def test_a_gpu_that_an_earlier_release_gave_out_is_not_shared(tmp_path, plugged):
+    async with running(tmp_path) as node:
+        assert await start_with_gpus(node, sharing("old")) == ["GPU-a"]
+        await node.stop()
+        earlier = (
+            '{"resources": ["nvidia.com/gpu"], "pods": {"old": {"nvidia.com/gpu": [["GPU-a", "GPU-a", 0]]}}}'
+        )
+        (tmp_path / "devices.json").write_text(earlier)
+        await node.start(**OPTIONS)
+        assert [await start_with_gpus(node, sharing(name)) for name in "ab"] == [["GPU-b"], ["GPU-b"]]
