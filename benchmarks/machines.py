@@ -1,12 +1,13 @@
-"""Benchmark machines: how soon three servers and a worker are a cluster, and how long its users wait when a
-machine loses its power or all are upgraded.
+"""Benchmark machines: how soon `h9s setup` turns fresh machines into a cluster, how soon installed ones are
+one, and how long its users wait when a machine loses its power or all are upgraded.
 
-Runs on four bare hosts of a laboratory, where h9s is installed as a user does it. The clients are outside.
+Runs on bare hosts of a laboratory, where h9s is installed as a user does it. The clients are outside.
 """
 
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -28,6 +29,7 @@ from cluster.lab.bare.four_machines import (
     open_client,
     provide_version,
 )
+from cluster.lab.bare.fresh_machines import DEBIAN_12, DEBIAN_13, fresh_machines, on_laptop
 from cluster.lab.bare.installation import install_everywhere
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import temporary_bare_laboratory
@@ -41,8 +43,12 @@ _TIMEOUT_SECONDS = scaled(300)
 _PATIENCE_SECONDS, _VISIT_SECONDS = 0.5, 0.05
 #: Hosts reach no registry, and an image that is called `latest` would be pulled.
 _IMAGE = "nginx:bench"
+#: Fresh machines have no Docker yet that could give an image another name.
+_FRESH_IMAGE = "nginx:1.16.1"
+#: The line that `h9s setup` prints when a step has ended.
+_STEP = re.compile(r"^  (\S+(?: \S+)?)  +.*\(([\d.]+) s\)$", re.MULTILINE)
 _DEPLOY = f"""
-howbectl create deployment web --image={_IMAGE} --replicas=2
+howbectl create deployment web --image={{image}} --replicas=2
 howbectl create service nodeport web --tcp=80 --node-port={PORT}
 howbectl rollout status deployment/web
 """
@@ -56,7 +62,28 @@ class MachinesSettings:
 
 
 async def run_machines(settings: MachinesSettings) -> list[Result]:
-    """Measure in a new laboratory. Raises H9sError if it cannot be started, or does not recover."""
+    """Measure in new laboratories. Raises H9sError if one cannot be started, or does not recover."""
+    return [*await _set_up(), *await _run_installed(settings)]
+
+
+async def _set_up() -> list[Result]:
+    """Time `h9s setup` on three machines without Docker and Python. Their packages and libraries come from
+    local folders, so no download is counted."""
+    suites = {"h2": DEBIAN_13, "h3": DEBIAN_12, "h4": DEBIAN_13}
+    with fresh_machines(suites) as lab:
+        address, begin = lab.topology.free_address, _CLOCK.monotonic()
+        command = f"h9s setup {' '.join(f'root@{name}' for name in suites)} --vip {address} --ingress --yes"
+        said = await asyncio.to_thread(on_laptop, lab, command)
+        await asyncio.to_thread(on_laptop, lab, _DEPLOY.format(image=_FRESH_IMAGE))
+        await await_application(address)
+        served = _CLOCK.monotonic() - begin
+    return [
+        at_most("h9s setup, until an application answers", served, "s", 60.0),
+        *(Result(f"h9s setup, step {title}", float(seconds), "s") for title, seconds in _STEP.findall(said)),
+    ]
+
+
+async def _run_installed(settings: MachinesSettings) -> list[Result]:
     with temporary_bare_laboratory(hosts=len(SERVERS) + 1) as lab:
         install_everywhere(lab)
         for name in lab.topology.hosts:
@@ -67,7 +94,8 @@ async def run_machines(settings: MachinesSettings) -> list[Result]:
         async with open_client(lab) as client:
             await await_machines(client)
             formed = _CLOCK.monotonic() - begin
-            await asyncio.to_thread(lab.run, SERVERS[0], "sh", "-ec", _DEPLOY, timeout=_TIMEOUT_SECONDS)
+            deploy = _DEPLOY.format(image=_IMAGE)
+            await asyncio.to_thread(lab.run, SERVERS[0], "sh", "-ec", deploy, timeout=_TIMEOUT_SECONDS)
             await await_application(address)
             served = _CLOCK.monotonic() - begin
             return [

@@ -60,7 +60,9 @@ class ClientConfig:
     @classmethod
     def load(cls, path: str | os.PathLike[str]) -> ClientConfig:
         """Read a file that `save` wrote. Raises UsageError, naming the file and what is wrong."""
-        return replace(_parse(read_yaml(path, what="the client configuration"), str(path)), path=Path(path))
+        return replace(
+            parse_config(read_yaml(path, what="the client configuration"), str(path)), path=Path(path)
+        )
 
     def save(self, path: str | os.PathLike[str]) -> None:
         """Write the file, readable by its owner alone, in one step: a reader sees all or nothing."""
@@ -100,7 +102,8 @@ _FIELDS = ("servers", *_TEXT_FIELDS, "contexts", "login")
 _CONTEXT_FIELDS = ("config", "namespace")
 
 
-def _parse(document: Any, source: str) -> ClientConfig:
+def parse_config(document: Any, source: str) -> ClientConfig:
+    """Return the configuration in a YAML document. Raises UsageError, which names `source`."""
     if not isinstance(document, dict):
         raise UsageError(f"the client configuration {source} is not a mapping")
     unknown = sorted(str(name) for name in document.keys() - set(_FIELDS))

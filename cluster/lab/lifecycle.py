@@ -77,6 +77,8 @@ class LabOptions:
     guest_memory_mib: int = GUEST_MEMORY_MIB
     qemu: bool = False
     suite: str = SUITE
+    #: The hosts that have another Debian than `suite`.
+    suites: Mapping[str, str] = field(default_factory=dict)
     #: The guests can mount SMB shares.
     smb: bool = False
     #: The search for a free number starts here. The number decides the hosts' subnet.
@@ -255,6 +257,7 @@ def claim_laboratory(options: LabOptions, number: int | None) -> tuple[LabLayout
         options.qemu,
         options.suite,
         options.smb,
+        dict(options.suites),
     )
     # Write the settings first: a laboratory's directory must never be without them.
     scratch = layout.root / f"new-{number}"

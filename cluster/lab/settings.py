@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -36,6 +36,12 @@ class LabSettings:
     suite: str = SUITE
     #: Its guests can mount SMB shares.
     smb: bool = False
+    #: The hosts that have another Debian than `suite`.
+    suites: dict[str, str] = field(default_factory=dict)
+
+    def suite_of(self, name: str) -> str:
+        """Return the Debian of a bare host or a guest."""
+        return self.suites.get(name, self.suite)
 
     def topology(self, number: int) -> Topology:
         """Return its hosts."""

@@ -14,6 +14,7 @@ from h9s.programs.command_line import run_command
 
 #: A command's module is only imported when it is used: each needs other parts of h9s.
 _COMMANDS: dict[str, str] = {
+    "setup": "Install h9s on other machines over SSH, and make them a cluster.",
     "server": "Run this machine as a server of a cluster.",
     "agent": "Run this machine as a worker of a cluster.",
     "join-command": "Print the commands that join other machines to the cluster.",
@@ -29,6 +30,7 @@ _COMMANDS: dict[str, str] = {
     "run-backups": "Run an additional backup coordinator (`h9s up` already has one).",
     "prune-backups": "Remove old backups from an append-only target.",
     "image": "Build a container image of the installed version.",
+    "bundle": "Pack h9s and its libraries for machines without internet access.",
 }
 #: Only programs call these.
 _HIDDEN_COMMANDS = (
@@ -73,7 +75,7 @@ class _Commands(click.Group):
 @click.group(cls=_Commands, context_settings={"help_option_names": ["-h", "--help"]})
 @click.version_option(__version__)
 def cli() -> None:
-    """Run a cluster on this machine, or make this machine a server or a worker in a cluster."""
+    """Set up a cluster on other machines, make this machine part of one, or run one on this machine."""
 
 
 def main() -> None:

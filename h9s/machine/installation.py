@@ -22,12 +22,14 @@ from itertools import chain, count
 from pathlib import Path
 from subprocess import STDOUT
 from tempfile import TemporaryDirectory
+from typing import IO
 from zipfile import BadZipFile, ZipFile
 
 from h9s import git_commit
 from h9s.errors import H9sError, RefusedError, UsageError
 from h9s.files.durable import replace_link
 from h9s.machine.launchers import DIGEST_FILE, is_for_this_python, kept_wheel, write_launchers
+from h9s.machine.libraries import FOLDER, Libraries, versions_in
 from h9s.programs.runner import run_blocking
 
 #: The checkout or the wheel that contains this module.
@@ -36,6 +38,7 @@ _NOT_SOURCE = shutil.ignore_patterns(".*", "__pycache__", "*.egg-info", "build")
 #: A file in the folder of a version. It lists the packages that the user had added to an earlier version, and
 #: that pip failed to install into this one.
 MISSING_FILE = "h9s-missing-packages"
+OLDEST_PYTHON = (3, 11)
 #: For later versions of Python, some of the libraries that h9s needs have no wheels yet.
 NEWEST_PYTHON = (3, 14)
 _TOO_NEW = (
@@ -43,9 +46,9 @@ _TOO_NEW = (
     "python{0}.{1}: set it in $PYTHON for scripts/install, or with --python for `h9s repair`"
 ).format(*NEWEST_PYTHON)
 _NO_NETWORK = (
-    "pip also reports a conflict if it cannot find a package. Without a network, put the wheels of all "
-    "dependencies into a folder, and add --find-links FOLDER; PIP_NO_INDEX=1 keeps pip from contacting an "
-    "index"
+    "pip also reports a conflict if it cannot find a package. Without a network, get the libraries with `h9s "
+    "bundle` on another computer. Give the archive to `h9s setup --bundle`, or unpack it and add "
+    "--find-links FOLDER; PIP_NO_INDEX=1 keeps pip from contacting an index"
 )
 
 
@@ -65,12 +68,15 @@ class Wheel:
     constraints: bytes
     #: Whether this version has `h9s.machine.repair`, which its launchers need.
     can_repair: bool
+    #: The files of its libraries. Versions up to 0.4.0 name none.
+    libraries: Libraries | None = None
 
     @classmethod
-    def read(cls, path: Path) -> Wheel:
-        """Read the version and the programs of a wheel. Raises UsageError if the file is no wheel of h9s."""
+    def read(cls, path: Path, *, file: IO[bytes] | None = None) -> Wheel:
+        """Read the version and the programs of a wheel, from `file` if it is not at `path` itself. Raises
+        UsageError if it is no wheel of h9s."""
         try:
-            with ZipFile(path) as archive:
+            with ZipFile(file or path) as archive:
                 names = archive.namelist()
                 (metadata,) = (name.partition("/")[0] for name in names if name.endswith(".dist-info/RECORD"))
                 distribution, _, version = metadata.removesuffix(".dist-info").partition("-")
@@ -86,6 +92,7 @@ class Wheel:
                     programs=_programs(archive.read(f"{metadata}/entry_points.txt").decode()),
                     constraints=archive.read(constraints) if constraints in names else b"",
                     can_repair="h9s/machine/repair.py" in names,
+                    libraries=Libraries.of(archive),
                 )
         except (BadZipFile, KeyError, ValueError) as error:
             raise UsageError(f"{path} is not a wheel of h9s: {error}") from error
@@ -302,10 +309,48 @@ class Pip:
         try:
             _run([sys.executable, "-m", "venv", "--clear", "--without-pip", str(folder)])
             _link_packages(shared, folder)
-            self.add(wheel, folder, [str(wheel.path)])
+            if wheel.libraries is None:
+                self.add(wheel, folder, [str(wheel.path)])
+            else:
+                self._install_by_hashes(wheel, wheel.libraries, folder)
         except BaseException:
             shutil.rmtree(folder, ignore_errors=True)
             raise
+
+    def _install_by_hashes(self, wheel: Wheel, libraries: Libraries, folder: Path) -> None:
+        """Install h9s, and exactly the files that it names. Nothing else is downloaded."""
+        install = (f"--python={folder}/bin/python", "install", "--compile", "--no-deps")
+        self._run(*install, *self._by_hashes(libraries.wheels))
+        # A library that publishes only its source has no wheel with a known hash. Its wheel may be in a
+        # folder of the user's, or the library may be shared with the version before. If not, build it.
+        sources = [f"{name}=={version}" for name, version in versions_in(libraries.sources)]
+        local = (*install, "--no-index", "--only-binary=:all:", str(wheel.path), *sources)
+        try:
+            self._run(*local)
+        except InstallationError:
+            built = self._scratch / "built"
+            self.build_sources(libraries, built)
+            self._run(*local, f"--find-links={built}")
+
+    def build_sources(self, libraries: Libraries, folder: Path) -> None:
+        """Build wheels into a folder for the libraries that publish none."""
+        # By itself, pip would download the newest setuptools for this, without a hash.
+        tools = self._scratch / "build-tools"
+        self._run("install", "--no-deps", f"--target={tools}", *self._by_hashes(libraries.build))
+        options = ("--no-deps", "--use-pep517", "--no-build-isolation", f"--wheel-dir={folder}")
+        self._run("wheel", *options, *self._by_hashes(libraries.sources), python_path=tools)
+
+    def download(self, requirements: str, folder: Path, *options: str) -> None:
+        """Download wheels into a folder. `requirements` has their hashes, and `options` say for which Python
+        and platform they are."""
+        only_wheels = ("--no-deps", "--only-binary=:all:", f"--dest={folder}")
+        self._run("download", *only_wheels, *options, *self._by_hashes(requirements))
+
+    def _by_hashes(self, requirements: str) -> tuple[str, ...]:
+        """Return the options with which the next run of pip accepts only these files."""
+        path = self._scratch / "requirements.txt"
+        path.write_text(requirements, encoding="utf-8")
+        return "--require-hashes", f"--requirement={path}"
 
     def add(self, wheel: Wheel, folder: Path, packages: Sequence[str]) -> None:
         """Install packages into a virtual environment, with the versions of libraries that `wheel` names."""
@@ -314,12 +359,12 @@ class Pip:
         options = ("--compile", f"--constraint={constraints}")
         self._run(f"--python={folder}/bin/python", "install", *options, *packages)
 
-    def _run(self, *arguments: str) -> None:
+    def _run(self, *arguments: str, python_path: Path | None = None) -> None:
         if not self._python:
             _create_pip_environment(self._scratch / "pip")
             self._python = f"{self._scratch}/pip/bin/python"
         hint = _NO_NETWORK if sys.version_info[:2] <= NEWEST_PYTHON else f"{_NO_NETWORK}\n{_TOO_NEW}"
-        _run([self._python, "-m", "pip", *arguments, *self._options], hint=hint)
+        _run([self._python, "-m", "pip", *arguments, *self._options], hint=hint, python_path=python_path)
 
 
 def _create_pip_environment(folder: Path) -> None:
@@ -356,14 +401,18 @@ def _added_packages(folder: Path) -> set[str]:
     for DNS providers. Those that this version failed to get count too."""
     packages = _packages(folder)
     added = {name for name, each in packages.items() if each.read_text("REQUESTED") is not None}
+    # pip also counts the libraries in a requirements file as asked for.
+    for path in folder.glob(f"lib/python*/site-packages/{FOLDER}/*.txt"):
+        added -= {name for name, _ in versions_in(path.read_text(encoding="utf-8"))}
     # pip does not record which extras it was asked for.
     if lexicon := packages.get("dns-lexicon"):
         added |= {re.split(r"[^\w-]", each)[0] for each in lexicon.requires or () if "extra ==" in each}
     return (added & packages.keys()) | {*missing_packages(folder)}
 
 
-def _run(command: Sequence[str], *, hint: str = "") -> None:
-    done = run_blocking(command, env=_environment(), stderr=STDOUT)
+def _run(command: Sequence[str], *, hint: str = "", python_path: Path | None = None) -> None:
+    variables = _environment() | ({"PYTHONPATH": str(python_path)} if python_path else {})
+    done = run_blocking(command, env=variables, stderr=STDOUT)
     if done.code:
         end = "\n".join(done.output.strip().splitlines()[-10:])
         raise InstallationError(f"{' '.join(command)} failed:\n{end}\n{hint}".rstrip())

@@ -34,7 +34,7 @@ _VOLUMES = (
 _INSTALLED = (
     "machines hosts clones upgrade debian-upgrade newer-programs firewalls addresses restore reboots year"
     " hangs"
-    " release-upgrade"
+    " release-upgrade setup"
 )
 _API = "properties api access controllers kubernetes comparison fuzzing"
 _COMMON = "properties store api controllers nodes network machines"
@@ -111,6 +111,9 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/kubelet/volumes": "properties nodes compose backups smb qemu churn",
     "h9s/local_cluster": "local upgrade",
     "h9s/machine": f"local long-waits {_INSTALLED}",
+    "h9s/machine/bundle.py": "setup",
+    "h9s/machine/commands/setup.py": "setup guide",
+    "h9s/machine/setup": "setup guide long-benchmarks",
     "h9s/machine/maintenance": "sim maintenance year guide",
     "h9s/monitoring": "api network",
     "h9s/network": "network machines firewalls addresses guests",

@@ -489,6 +489,9 @@ SLOW_AREAS = (
     ),
     Step("smb", "SMB shares of Samba; the first run builds a kernel", (_volumes("smb"),), _GUESTS),
     Step("qemu", "NFS, modules and DRBD of Debian's kernel", (_volumes("debian_kernel"),), (*_HOSTS, "qemu")),
+    Step(
+        "setup", "`h9s setup` over SSH, on fresh machines of Debian 12 and 13", (_machines("setup"),), _HOSTS
+    ),
     Step("addresses", "new addresses and host names, and links that flap", (_machines("addresses"),), _HOSTS),
     Step(
         "debian-upgrade", "a server goes from Debian 12 to 13", (_machines("distribution_upgrade"),), _HOSTS

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from cluster.lab import links
 from cluster.lab.bare.root import DISK_IMAGE, new_files
-from cluster.lab.bare.system import provide_system
+from cluster.lab.bare.system import FRESH, SUITE, provide_system
 from cluster.lab.guests.guest import Guest
 from cluster.lab.guests.qemu import QemuGuest
 from cluster.lab.guests.uml import SmbGuest, UmlGuest, share_cores
@@ -89,13 +89,16 @@ class BareLaboratory(Hosts):
         return was_stopped
 
     def start_host(self, name: str) -> None:
-        """Start a host and wait until Docker answers. Other services may still be starting."""
+        """Start a host and wait until Docker answers, or the SSH server of a fresh system. Other services may
+        still be starting."""
         self.start_machine(name)
         share_cores(self._machines.values(), self._together)
         is_guest = self.topology.host(name).guest
         deadline = _CLOCK.monotonic() + (_GUEST_BOOT_SECONDS if is_guest else _BOOT_SECONDS)
         # Looking again and again would slow a guest down.
         ready = ("systemctl", "start", "docker") if is_guest else ("docker", "version")
+        if self.settings.suite_of(name).startswith(FRESH):
+            ready = ("systemctl", "start", "ssh")
         while True:
             try:
                 self.run(name, *ready, timeout=_GUEST_BOOT_SECONDS)
@@ -223,6 +226,7 @@ class BareLaboratory(Hosts):
                 host=host,
                 disk=self.layout.host_dir(name),
                 memory_mib=self.settings.guest_memory_mib,
+                suite=self.settings.suites.get(name, SUITE),
             )
         return BareMachine(
             **vars(self._network_machine(name)),
@@ -230,5 +234,5 @@ class BareLaboratory(Hosts):
             base=self.layout.base_dir,
             wheels=self.layout.wheels_dir,
             cgroup=f"{self.topology.cgroup}/{name}",
-            suite=self.settings.suite,
+            suite=self.settings.suite_of(name),
         )

@@ -49,6 +49,8 @@ def start_bare_laboratory(
     with progress.step("system") as step:
         system = provide_system(options.suite)
         kind = guest_kind(qemu=options.qemu, smb=options.smb)
+        for suite in options.suites.values():
+            provide_system(suite)
         step.result = f"in {kind.provide_system() if options.guests else system}"
     with lock_laboratories():
         with progress.step("images") as step:
@@ -58,6 +60,8 @@ def start_bare_laboratory(
         for folder in (lab.layout.run_dir, lab.layout.log_dir):
             folder.mkdir(exist_ok=True)
         with progress.step("wheels") as step:
+            for suite in set(options.suites.values()):
+                provide_wheels(lab.layout, suite=suite)
             step.result = f"{provide_wheels(lab.layout, suite=options.suite)} on the hosts, and what it needs"
         with progress.step("disks") as step:
             _create_disks(lab, template, disks or {})

@@ -8,6 +8,7 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import platform
+import shlex
 import shutil
 import sys
 from collections.abc import Callable
@@ -15,6 +16,7 @@ from pathlib import Path
 
 from cluster.lab.machines import run_here
 from h9s.errors import H9sError
+from h9s.machine.setup.packages import PROGRAMS
 
 CACHE = Path("/var/cache/h9s-lab")
 #: Debian 13. Later ones have a systemd that does not start where this machine has control groups v1.
@@ -38,13 +40,23 @@ _PACKAGES = (
     # For the laboratory itself: its name server, and the first process and the door of guests.
     *("dnsmasq-base", "busybox-static", "dropbear-bin"),
 )
-_OPTIONS = (
+_MINIMAL = (
     "--mode=root",
     "--variant=apt",
     "--dpkgopt=force-unsafe-io",
     *(f"--dpkgopt=path-exclude=/usr/share/{folder}/*" for folder in ("doc", "man", "locale")),
-    f"--include={','.join(_PACKAGES)}",
 )
+_OPTIONS = (*_MINIMAL, f"--include={','.join(_PACKAGES)}")
+#: With this before its suite, a system is as Debian's installer leaves it: it has an SSH server, and neither
+#: Docker nor Python. In place of a mirror, its apt has a folder with the packages that `h9s setup` installs.
+FRESH = "fresh-"
+_FRESH_PACKAGES = (
+    *("systemd", "systemd-sysv", "systemd-resolved", "dbus", "udev", "kmod", "ca-certificates", "e2fsprogs"),
+    *("openssh-server", "sudo", "iproute2", "procps", "mount", "curl", "apt-utils"),
+    # For the laboratory itself: the first process and the door of guests.
+    *("busybox-static", "dropbear-bin"),
+)
+_MIRRORED = ("python3-venv", *(program.package for program in PROGRAMS.values()))
 #: An administrator turns these on.
 _DISABLED = (
     "firewalld",
@@ -60,9 +72,21 @@ _DISABLED = (
 def provide_system(suite: str = SUITE) -> Path:
     """Return the root directory of the system, and build it if needed. Nobody may change it. Raises
     MachineError."""
+    if suite.startswith(FRESH):
+        recipe = (*_MINIMAL, *_FRESH_PACKAGES, *_MIRRORED)
+        return cached(suite, recipe, lambda root: _build_fresh(root, suite.removeprefix(FRESH)))
     if suite == NEWER_SUITE:
         return cached(suite, (provide_system().name, *_NEWER_PACKAGES), _build_newer)
     return cached("system", (suite, *_OPTIONS, *_DISABLED), lambda root: _build(root, suite))
+
+
+def python_of(suite: str) -> str:
+    """Return the version of a system's Python, such as 3.13. A fresh system has it only in its mirror."""
+    root = provide_system(suite)
+    if not suite.startswith(FRESH):
+        return (root / "usr/bin/python3").readlink().name.removeprefix("python")
+    (package,) = root.glob("var/mirror/python3.*-venv_*.deb")
+    return package.name.removeprefix("python").partition("-")[0]
 
 
 def provide_upgrade() -> Path:
@@ -121,6 +145,18 @@ def _build(root: Path, suite: str) -> None:
     options = [each.replace("docker-cli,", "") if suite == OLDER_SUITE else each for each in _OPTIONS]
     bootstrap(root, *options, suite=suite)
     run_here(["chroot", str(root), "systemctl", "disable", *_DISABLED])
+
+
+def _build_fresh(root: Path, suite: str) -> None:
+    mirrored = [each for each in _MIRRORED if (each, suite) != ("docker-cli", OLDER_SUITE)]
+    create_mirror = f"""
+        apt-get install --yes --download-only --no-install-recommends {" ".join(mirrored)}
+        mkdir /var/mirror; cd /var/mirror; mv /var/cache/apt/archives/*.deb .
+        apt-ftparchive packages . >Packages
+        echo 'deb [trusted=yes] file:/var/mirror ./' >/etc/apt/sources.list
+    """
+    hook = f'--customize-hook=chroot "$1" sh -ec {shlex.quote(create_mirror)}'
+    bootstrap(root, *_MINIMAL, f"--include={','.join(_FRESH_PACKAGES)}", hook, suite=suite)
 
 
 def _build_newer(root: Path) -> None:

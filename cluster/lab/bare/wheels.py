@@ -12,10 +12,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from zipfile import ZipFile
 
-from cluster.lab.bare.system import SUITE, provide_system
+from cluster.lab.bare.system import SUITE, cached, python_of
 from cluster.lab.layout import LabLayout
 from cluster.lab.machines import run_here
 from h9s.machine.installation import Pip
+from h9s.machine.libraries import FOLDER, versions_in
 
 #: This checkout.
 SOURCE = Path(__file__).resolve().parents[3]
@@ -39,10 +40,27 @@ def provide_wheels(layout: LabLayout, *, source: Path = SOURCE, folder: str = ""
     return str(HOSTS_WHEELS / folder / name)
 
 
+def publish_as_pypi(layout: LabLayout) -> None:
+    """Take away the wheels that were built here for the hosts, and give them the sources that PyPI has
+    instead. Raises H9sError."""
+    files = [SOURCE / FOLDER / name for name in ("sources.txt", "build.txt")]
+
+    def download(folder: Path) -> None:
+        requirements = (f"--requirement={file}" for file in files)
+        run_here([*_PIP, "download", "--no-deps", f"--dest={folder}", *requirements])
+
+    for name, _ in versions_in(files[0].read_text()):
+        for wheel in layout.wheels_dir.glob(f"{name}-*.whl"):
+            wheel.unlink()
+    for file in cached("sources", tuple(file.read_text() for file in files), download).iterdir():
+        if not (layout.wheels_dir / file.name).exists():
+            shutil.copy(file, layout.wheels_dir)
+
+
 def _provide_dependencies(wheel: Path, folder: Path, *, cache: Path, suite: str) -> None:
     needed, constraints = _requirements(wheel)
     # This process may run another Python than the hosts.
-    python = (provide_system(suite) / "usr/bin/python3").readlink().name.removeprefix("python")
+    python = python_of(suite)
     ready = cache / hashlib.sha256(needed + constraints + python.encode()).hexdigest()[:16]
     if not ready.exists():
         with TemporaryDirectory() as scratch:

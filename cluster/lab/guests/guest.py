@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.lab.bare.root import DISK_IMAGE, pack_disk
-from cluster.lab.bare.system import provide_system
+from cluster.lab.bare.system import FRESH, SUITE, provide_system
 from cluster.lab.machines import Machine, MachineError, run_here
 from cluster.lab.topology import Host
 from cluster.slowness import scaled
@@ -45,6 +45,8 @@ class Guest(Machine, ABC):
     host: Host
     disk: Path
     memory_mib: int
+    #: Only User Mode Linux can have another Debian.
+    suite: str = SUITE
 
     @staticmethod
     @abstractmethod
@@ -98,6 +100,10 @@ class Guest(Machine, ABC):
         (upper / "root/.ssh").mkdir(mode=0o700, exist_ok=True)
         shutil.copyfile(f"{key}.pub", upper / "root/.ssh/authorized_keys")
         (upper / "etc/dropbear").mkdir(exist_ok=True)
+        if self.suite.startswith(FRESH):
+            # Its own SSH server would also take the door's address.
+            (upper / "etc/ssh/sshd_config.d").mkdir(parents=True, exist_ok=True)
+            (upper / "etc/ssh/sshd_config.d/door.conf").write_text(f"ListenAddress {self.host.address}\n")
         units = upper / "etc/systemd/system"
         (units / "door.service").write_text(_DOOR)
         (units / "multi-user.target.d").mkdir(exist_ok=True)
@@ -106,7 +112,7 @@ class Guest(Machine, ABC):
     def _mask_generators(self) -> None:
         masks = self.disk / "upper/etc/systemd/system-generators"
         masks.mkdir(exist_ok=True)
-        for generator in (provide_system() / "usr/lib/systemd/system-generators").glob("systemd-*"):
+        for generator in (provide_system(self.suite) / "usr/lib/systemd/system-generators").glob("systemd-*"):
             if generator.name != _NEEDED_GENERATOR:
                 (masks / generator.name).touch()
 
@@ -121,10 +127,10 @@ class Guest(Machine, ABC):
         return ["sh", str(Path(__file__).with_name("around.sh")), *self._command(options, mac)]
 
 
-def copy_system(root: Path, kernel_version: str) -> Path:
+def copy_system(root: Path, kernel_version: str, suite: str = SUITE) -> Path:
     """Copy the hosts' system as hard links, so add files to it but change none. Return the new, empty folder
     for the modules of this kernel."""
-    run_here(["cp", "--archive", "--link", str(provide_system()), str(root)])
+    run_here(["cp", "--archive", "--link", str(provide_system(suite)), str(root)])
     (modules := root / "usr/lib/modules" / kernel_version).mkdir(parents=True)
     return modules
 

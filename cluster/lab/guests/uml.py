@@ -11,10 +11,11 @@ import os
 import threading
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from cluster.lab.bare.root import DISK_IMAGE
-from cluster.lab.bare.system import cached, provide_system
+from cluster.lab.bare.system import SUITE, cached, provide_system
 from cluster.lab.guests.guest import INIT, INITRD, Guest, copy_system, pack_system
 from cluster.lab.guests.uml_kernel import provide_kernel
 from cluster.lab.machines import Machine, run_here
@@ -46,14 +47,15 @@ class UmlGuest(Guest):
         return provide_kernel()
 
     @classmethod
-    def provide_system(cls) -> Path:
+    def provide_system(cls, suite: str = SUITE) -> Path:
         """The kernel is not in this folder: `provide_kernel` returns it."""
         kernel = cls.provide_kernel()
-        recipe = (provide_system().name, str(kernel), *_BUILT_IN, INIT.read_text())
-        return cached("uml", (*recipe, _CLOCK_SOURCE.read_text()), lambda folder: _build(folder, kernel))
+        recipe = (provide_system(suite).name, str(kernel), *_BUILT_IN, INIT.read_text())
+        build = partial(_build, kernel=kernel, suite=suite)
+        return cached("uml", (*recipe, _CLOCK_SOURCE.read_text()), build)
 
     def _command(self, kernel_options: Sequence[str], mac: str) -> list[str]:
-        system = self.provide_system()
+        system = self.provide_system(self.suite)
         return [
             str(self.provide_kernel()),
             *(f"mem={self.memory_mib}M", f"initrd={system}/{INITRD}"),
@@ -101,9 +103,9 @@ def _pin(pid: int, core: int) -> None:
                 _pin(int(child), core)
 
 
-def _build(folder: Path, kernel: Path) -> None:
+def _build(folder: Path, kernel: Path, suite: str) -> None:
     root, version = folder / "root", run_here([str(kernel), "--version"]).strip()
-    modules = copy_system(root, version)
+    modules = copy_system(root, version, suite)
     (modules / "modules.builtin").write_text("".join(f"kernel/{name}.ko\n" for name in _BUILT_IN))
     for name in ("modules.order", "modules.builtin.modinfo"):
         (modules / name).touch()

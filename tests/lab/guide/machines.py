@@ -20,7 +20,7 @@ import docker
 
 from cluster.images.published import own_name
 from cluster.images.self_hosted import POSTGRES
-from cluster.lab.bare.installation import install_everywhere
+from cluster.lab.bare.fresh_machines import DEBIAN_12, DEBIAN_13, allow_ssh, provide_software
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import start_bare_laboratory, start_guests
 from cluster.lab.bare.system import cached
@@ -37,13 +37,12 @@ from tests.integration.ingress.pebble import ENVIRONMENT, Pebble
 from tests.kubernetes import tools
 from tests.waiting import until
 
-SERVERS = ("g1", "g2", "g3")
-#: The reader's own computer, which is no part of the cluster.
-LAPTOP = "h1"
+SUITES = {"g1": DEBIAN_13, "g2": DEBIAN_12, "g3": DEBIAN_13}
+SERVERS = tuple(SUITES)
 SITE_NAME, BUCKET_HOST, BUCKET = "reader.example.org", "s3.example.org", "h9s-backups"
 ACCESS_KEY, SECRET_KEY = "laboratory", "sesame"
 #: On each server: the certificate by which h9s knows the authority's own address.
-ACME_CA_FILE = "/root/acme-ca.pem"
+_ACME_CA_FILE = "/root/acme-ca.pem"
 _POSTGRES, _MINIFLUX = "postgres:17", "miniflux/miniflux:2.2.6"
 #: What the reader updates to. It is another image with the same program, because Debian has only one.
 _NEXT_MINIFLUX = "miniflux/miniflux:2.2.7"
@@ -70,28 +69,32 @@ class Machines:
 
 @contextmanager
 def prepared_machines(folder: Path) -> Iterator[Machines]:
-    """Yield machines that have the programs of h9s, and no cluster."""
+    """Yield machines that have neither Docker nor h9s, and a laptop that has h9s."""
     remove_abandoned_laboratories()
     images = _provide_images()
-    options = LabOptions(near=1, bare=True, guests=len(SERVERS), image_cache=images)
+    options = LabOptions(near=1, bare=True, guests=len(SERVERS), image_cache=images, suites=SUITES)
     lab = start_bare_laboratory(options, progress=NoProgress())
     try:
-        install_everywhere(lab)
+        provide_software(lab)
         for name in SERVERS:
             create_engine_data(images, lab.layout.engine_dir(name))
         authority, authority_root = _start_authority(lab, folder)
         bucket, bucket_root = _start_bucket(lab, folder)
         start_guests(lab)
+        allow_ssh(lab)
         topology = lab.topology
         records = f"{topology.free_address} {SITE_NAME}\n{topology.neighbour_address} {BUCKET_HOST}\n"
         additions = {
             "/etc/hosts": records,
             "/etc/ssl/certs/ca-certificates.crt": authority_root + bucket_root,
-            ACME_CA_FILE: Path(authority.settings.ca_file).read_text(),
+            _ACME_CA_FILE: Path(authority.settings.ca_file).read_text(),
         }
         for name in topology.hosts:
             for path, text in additions.items():
                 lab.run(name, "tee", "--append", path, text=text)
+        configuration = f"acmeServer: {authority.settings.server}\nacmeCaFile: {_ACME_CA_FILE}\n"
+        for name in SERVERS:
+            lab.run(name, "sh", "-ec", "mkdir /etc/h9s; cat >/etc/h9s/config.yaml", text=configuration)
         yield Machines(lab, authority, bucket)
     finally:
         remove_laboratory(lab.layout, wait=False)
