@@ -17,6 +17,9 @@ from h9s.errors import UsageError
 from h9s.files.durable import replacing
 from h9s.files.yaml_files import read_yaml, write_yaml
 
+#: The folder beside howbectl's configuration in which `h9s setup` keeps the files of its clusters.
+OTHER_CLUSTERS = "clusters"
+
 
 @dataclass(frozen=True)
 class Context:

@@ -101,11 +101,6 @@ async def bring_up(
     """
     layout = Layout(state_dir)
     previous = load_settings(state_dir)
-    if previous is None and layout.admin_config.exists() and not layout.pki_dir.exists():
-        raise UsageError(
-            f"{layout.admin_config} is the configuration of another cluster, and a local cluster would "
-            "replace it: choose another folder with --state-dir"
-        )
     with exclusive(layout):
         running = previous is not None and bool(LocalCluster(layout, previous).running())
         choice = choose_runtime(

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import yaml
 
+from h9s.config import OTHER_CLUSTERS
 from h9s.errors import UsageError
 from h9s.files.durable import ORDINARY, replacing
 from h9s.ingress.acme.settings import AcmeSettings, given_settings
@@ -94,11 +95,13 @@ def load_settings(state_dir: Path) -> Settings | None:
             trusted_proxies=tuple(stored.trusted_proxies),
         )
     except FileNotFoundError:
-        # A kubeconfig with entries of other clusters stays when a cluster is removed.
-        if state_dir.is_dir() and set(state_dir.iterdir()) - {layout.lock_file, layout.kubeconfig}:
+        # A kubeconfig with entries of other clusters stays when a cluster is removed, and so do the files
+        # that `h9s setup` keeps for other clusters.
+        harmless = {layout.lock_file, layout.kubeconfig, state_dir / OTHER_CLUSTERS}
+        if state_dir.is_dir() and set(state_dir.iterdir()) - harmless:
             raise UsageError(
                 f"{state_dir} is not empty, and does not contain a cluster: specify an empty or a new "
-                "directory"
+                "directory with --state-dir"
             ) from None
         return None
     except NotADirectoryError:

@@ -14,7 +14,7 @@ from itertools import chain, count
 from pathlib import Path
 
 from h9s.client.access.kubeconfig import CONTEXT
-from h9s.config import ClientConfig, Context
+from h9s.config import OTHER_CLUSTERS, ClientConfig, Context
 from h9s.errors import UsageError, usage_error_from_os
 from h9s.files.durable import replace_file
 from h9s.machine_parts.kubeconfigs.user_context import UserContext
@@ -48,7 +48,7 @@ class ThisComputer:
         """Return the destinations of the servers of the cluster that howbectl uses now, if this computer has
         set it up."""
         current = self._current_config()
-        for path in self.user_config.parent.glob(f"clusters/*/{_SERVERS_FILE}"):
+        for path in self.user_config.parent.glob(f"{OTHER_CLUSTERS}/*/{_SERVERS_FILE}"):
             if current is not None and ClientConfig.load(path.with_name(_CONFIG_FILE)).ca == current.ca:
                 return _read_servers(path)
         return []
@@ -56,7 +56,7 @@ class ThisComputer:
     def configure(self, access: Access) -> Iterator[str]:
         """Save the access, and yield a sentence about each change. Contexts are added only the first time,
         because the user may have renamed or removed them since."""
-        folder = self.user_config.parent / "clusters" / access.cluster_id
+        folder = self.user_config.parent / OTHER_CLUSTERS / access.cluster_id
         servers_file = folder / _SERVERS_FILE
         with usage_error_from_os(f"cannot write to {folder}"):
             folder.mkdir(parents=True, exist_ok=True, mode=0o700)

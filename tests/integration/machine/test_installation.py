@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import hashlib
 import os
 import shutil
 import subprocess
@@ -16,6 +17,7 @@ from h9s.errors import RefusedError, UsageError
 from h9s.machine.checks.python import check_python
 from h9s.machine.commands import check_releases
 from h9s.machine.installation import Installation, InstallationError, missing_packages
+from h9s.machine.libraries import FOLDER
 from h9s.machine.repair import repair_when_needed
 from h9s.machine.upgrade.installed import InstalledVersions
 from h9s.machine_parts.layout import Layout
@@ -40,8 +42,10 @@ def write_wheel(
     says: str = "",
     distribution: str = "h9s",
     repairs: bool = False,
+    hashed: str = "",
 ) -> str:
-    """A wheel whose programs print the version. `repairs`: it has the real code for that."""
+    """A wheel whose programs print the version. `repairs`: it has the real code for that. `hashed`: the wheel
+    of a library that it names by its hash."""
     info = f"{distribution}-{version}.dist-info"
     needs = f"Requires-Dist: {needs}\n" if needs else ""
     files = {
@@ -51,6 +55,11 @@ def write_wheel(
         f"{info}/entry_points.txt": "[console_scripts]\n"
         + "".join(f"{p}=h9s:main\n" for p in programs.split()),
     }
+    if hashed:
+        name, number, _ = Path(hashed).name.split("-", 2)
+        digest = hashlib.sha256(Path(hashed).read_bytes()).hexdigest()
+        files[f"{FOLDER}/wheels.txt"] = f"{name}=={number} \\\n    --hash=sha256:{digest}\n"
+        files |= {f"{FOLDER}/sources.txt": "", f"{FOLDER}/build.txt": ""}
     if repairs:
         files["h9s/demo.py"] = files.pop("h9s.py")
         files[f"{info}/entry_points.txt"] = files[f"{info}/entry_points.txt"].replace("h9s:", "h9s.demo:")
@@ -149,6 +158,27 @@ def test_a_new_version_shares_the_packages_of_the_one_before(installation: Insta
     installation.switch(new)
     assert run(installation, "h9s") == "h9s 2.0"
     assert [path.name for path in (installation.folder / new).glob("*.whl")] == ["h9s-2.0-py3-none-any.whl"]
+
+
+def test_a_library_is_installed_only_with_its_hash(installation: Installation, tmp_path: Path):
+    links = [str(tmp_path)]
+    needed = write_wheel(tmp_path, "7.0", distribution="needed", programs="")
+    wheel = write_wheel(tmp_path, "1.0", needs="needed", hashed=needed)
+    published = Path(needed).read_bytes()
+    write_wheel(tmp_path, "7.0", distribution="needed", programs="", says="something else")
+    with pytest.raises(InstallationError, match="DO NOT MATCH THE HASHES"):
+        installation.install(wheel, find_links=links)
+    assert installation.versions == []
+
+    Path(needed).write_bytes(published)
+    installation.switch(installation.install(wheel, find_links=links))
+    assert run(installation, "h9s") == "h9s 1.0"
+    assert list(installation.folder.glob("1.0/lib/*/*/needed.py"))
+
+    # It does not count as a package that the user has added, which a version for a new Python would get too.
+    make_older(installation.folder / "1.0")
+    later = installation.install(write_wheel(tmp_path, "2.0"), find_links=links)
+    assert not list(installation.folder.glob(f"{later}/lib/*/*/needed.py"))
 
 
 def make_older(folder: Path) -> None:

@@ -72,7 +72,7 @@ class Reader:
         """Run it on the laptop, and return its output."""
         text = command.text
         if text.startswith("h9s setup"):
-            # The reader answers its question. Without a terminal, the answer and its line break are not shown.
+            # The reader answers its question. Without a terminal, the answer is not shown.
             return self.shell(text, text="y\n").replace("[y/N]: ", "[y/N]: y\n")
         if text.startswith(REPEATED):
             outputs: list[str] = []
