@@ -155,8 +155,12 @@ def _build_fresh(root: Path, suite: str) -> None:
         apt-ftparchive packages . >Packages
         echo 'deb [trusted=yes] file:/var/mirror ./' >/etc/apt/sources.list
     """
-    hook = f'--customize-hook=chroot "$1" sh -ec {shlex.quote(create_mirror)}'
-    bootstrap(root, *_MINIMAL, f"--include={','.join(_FRESH_PACKAGES)}", hook, suite=suite)
+    hooks = (
+        # systemd-resolved has replaced the file, and does not run here.
+        '--customize-hook=cp --remove-destination /etc/resolv.conf /etc/hosts "$1/etc"',
+        f'--customize-hook=chroot "$1" sh -ec {shlex.quote(create_mirror)}',
+    )
+    bootstrap(root, *_MINIMAL, f"--include={','.join(_FRESH_PACKAGES)}", *hooks, suite=suite)
 
 
 def _build_newer(root: Path) -> None:

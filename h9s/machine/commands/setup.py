@@ -32,6 +32,7 @@ from h9s.machine_parts.settings import STORAGE_CLASSES, load_settings
 from h9s.programs.progress import Progress
 from h9s.syntax.control_characters import printable
 
+_NAME_A_SERVER = "name one of the cluster's servers too, as in `h9s setup root@m1 --worker MACHINE`"
 _CONTINUE = "Run the same command again to continue"
 
 
@@ -106,6 +107,8 @@ def command(
             request = replace(request, servers=(server.destination,))
 
         plan = asyncio.run(_check(request, machines))
+        if not servers and plan.known_server is None:
+            raise UsageError(f"{request.servers[0]} is no longer a server, so {_NAME_A_SERVER}")
         _say("\n".join(describe(plan)))
         if plan.new and not yes and not confirm("Continue?"):
             raise CommandError("nothing was changed")
@@ -163,10 +166,7 @@ def _sign_in_to_known_server(opened: Connections, computer: ThisComputer) -> Con
         except CommandError as error:
             problems.append(printable(f"\n{destination}: {error.message}"))
     cause = "no server answers" if problems else "this computer has not set up the cluster that howbectl uses"
-    raise UsageError(
-        f"{cause}, so name one of its servers too, as in `h9s setup root@m1 --worker MACHINE`"
-        + "".join(problems)
-    )
+    raise UsageError(f"{cause}, so {_NAME_A_SERVER}{''.join(problems)}")
 
 
 async def _check(request: Request, machines: Mapping[str, Connection]) -> Plan:

@@ -146,6 +146,9 @@ def _conflicts(machines: Sequence[Facts]) -> Iterator[str]:
     if len({each.cluster_id for each in in_a_cluster}) > 1:
         clusters = ", ".join(f"{each.destination} to {each.cluster_id}" for each in in_a_cluster)
         yield f"the machines belong to different clusters: {clusters}"
+    elif in_a_cluster and all(each.role == WORKER for each in in_a_cluster):
+        worker = in_a_cluster[0]
+        yield f"{worker.destination} belongs to cluster {worker.cluster_id}: name one of its servers too"
 
 
 def _sharing(machines: Sequence[Facts], key: Callable[[Facts], str]) -> list[list[Facts]]:

@@ -93,7 +93,7 @@ class Steps:
         self._say = say
 
     async def run(self) -> None:
-        """Set up all new machines. Raises MachinesFailedError."""
+        """Set up all new machines. Raises CommandError."""
         machines = self._plan.new
         await self._step("packages", [each for each in machines if each.needs_packages], self._add_packages)
         await self._step("h9s", [each for each in machines if each.needs_h9s], self._install_h9s)
@@ -101,8 +101,10 @@ class Steps:
             server = known.destination
         else:
             server = await self._create_cluster()
-        others = [each for each in machines if each.facts.destination != server]
-        await self._step("joining", others, lambda machine: self._join(machine, server))
+        if others := [each for each in machines if each.facts.destination != server]:
+            what = f"{server} cannot tell how to join it"
+            commands = await self._connections[server].output("h9s join-command", what=what)
+            await self._step("joining", others, lambda machine: self._join(machine, commands))
 
     async def _step(
         self, title: str, machines: Sequence[NewMachine], work: Callable[[NewMachine], Awaitable[str]]
@@ -175,9 +177,7 @@ class Steps:
                 "server"
             )
 
-    async def _join(self, machine: NewMachine, server: str) -> str:
-        what = f"{server} cannot tell how to join it"
-        commands = await self._connections[server].output("h9s join-command", what=what)
+    async def _join(self, machine: NewMachine, commands: str) -> str:
         token, command = join_command(commands, _COMMANDS[machine.role])
         if machine.role == SERVER:
             command += self._plan.request.server_arguments(is_first=False)

@@ -119,6 +119,10 @@ def test_machines_that_are_set_up_are_never_changed():
     assert "m1 runs h9s 0.9, but this computer has 1.0" in refusal(server, machine("m2"))
 
 
+def test_no_new_cluster_is_created_beside_the_one_of_a_worker():
+    assert "name one of its servers" in refusal(machine("m"), member("w", role="worker"), workers=["w"])
+
+
 def test_interrupted_steps_are_finished():
     complete = replace(DEBIAN_13, programs=frozenset(PROGRAMS))
     unpacked = machine("m1", replace(complete, has_unconfigured_packages=True), pythons=(PYTHON,))
