@@ -254,6 +254,18 @@ def is_pair(certificate: bytes, key: bytes) -> bool:
         raise InvalidError("not a certificate and a key in PEM") from error
 
 
+def with_named_algorithm(key: bytes) -> bytes:
+    """Return an elliptic curve key as `BEGIN EC PRIVATE KEY`. Anything else is returned as it is."""
+    try:
+        loaded = serialization.load_pem_private_key(key, password=None)
+    except UNREADABLE:
+        return key
+    if not isinstance(loaded, ec.EllipticCurvePrivateKey):
+        return key
+    form = serialization.PrivateFormat.TraditionalOpenSSL
+    return loaded.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption())
+
+
 def dns_names_of(certificate: bytes) -> list[str]:
     """Return the DNS names in a certificate (PEM); none if it cannot be read."""
     try:

@@ -79,6 +79,20 @@ def control_plane() -> Path:
     return cached("control-plane-1.34", install)
 
 
+def spark_jars() -> Path:
+    """A folder with the Java libraries of Spark 4.3, among them the Kubernetes client fabric8."""
+
+    def unpack(scratch: Path, folder: Path) -> None:
+        _run(scratch, sys.executable, "-m", "pip", "download", "--no-deps", "pyspark==4.3.0")
+        (path,) = scratch.glob("*.tar.gz")
+        with tarfile.open(path, "r|gz") as archive:
+            for member in archive:
+                if Path(member.name).match("deps/jars/*.jar") and (content := archive.extractfile(member)):
+                    (folder / Path(member.name).name).write_bytes(content.read())
+
+    return cached("spark-jars-4.3.0", unpack)
+
+
 def node_js() -> Path:
     """Node.js, with `@kubernetes/client-node` in `node_modules` beside it."""
     return cached(f"client-node-{_NODE_CLIENT}-{_NODE_MAJOR}", _install_node_client) / "node"

@@ -31,13 +31,17 @@ def kubeconfig_document(
     is what clients look for in the gateway's certificate, instead of the host. If the configuration comes
     from `howbectl login`, the kubeconfig has no certificate, and makes kubectl ask howbectl for tokens.
     """
+    # `h9s.pki` imports cryptography, which would slow down the start of commands.
+    from h9s.pki import with_named_algorithm
+
     first = next(iter(addresses))
     trust = {"certificate-authority-data": b64encode(config.ca).decode()}
     if server_name:
         trust["tls-server-name"] = server_name
     user: dict[str, Any] = {
         "client-certificate-data": b64encode(config.certificate).decode(),
-        "client-key-data": b64encode(config.key).decode(),
+        # Java's client fabric8 takes every key that begins with `BEGIN PRIVATE KEY` for an RSA key.
+        "client-key-data": b64encode(with_named_algorithm(config.key)).decode(),
     }
     if config.login and config.path:
         # The empty `--context=` makes howbectl use this file's own cluster, whichever context is current.

@@ -12,6 +12,7 @@ import pytest
 import yaml
 
 from h9s.config import ClientConfig
+from h9s.pki import is_pair
 from tests.integration.cli.conftest import Howbectl, Run
 from tests.integration.cli.support import DEFINITION, make_user, widget
 
@@ -27,7 +28,7 @@ def test_a_new_user_gets_private_files_and_advice_on_rights(run: Run) -> None:
         ClientConfig.load("alice/howbectl.yaml"),
         yaml.safe_load(Path("alice/kubeconfig").read_text()),
     )
-    assert base64.b64decode(kubeconfig["users"][0]["user"]["client-key-data"]) == config.key
+    assert is_pair(config.certificate, base64.b64decode(kubeconfig["users"][0]["user"]["client-key-data"]))
     assert kubeconfig["clusters"][0]["cluster"]["server"] == "https://gate.example.com:443"
     assert config.namespace == "shop"
 
