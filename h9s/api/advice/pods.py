@@ -87,7 +87,7 @@ def _placement(spec: core_pb2.PodSpec, path: str) -> Iterator[str]:
     yield from values.node_selector(required, f"{place}.requiredDuringSchedulingIgnoredDuringExecution")
     for index, each in enumerate(nodes.preferred_during_scheduling_ignored_during_execution):
         below = f"{place}.preferredDuringSchedulingIgnoredDuringExecution[{index}].preference"
-        yield from values.node_term(each.preference, below)
+        yield from values.node_preference(each.preference, below)
     for below, term in pod_affinity_terms(spec):
         if not term.HasField("label_selector"):
             yield f"{path}.affinity.{below}.labelSelector: without one, the term matches no pod"

@@ -68,13 +68,16 @@ def node_label(key: str, path: str, values: Sequence[str] = ()) -> Iterator[str]
 def node_selector(selector: placement_pb2.NodeSelector, path: str) -> Iterator[str]:
     """Yield the warnings about the labels in all terms of a node selector."""
     for index, term in enumerate(selector.node_selector_terms):
-        yield from node_term(term, f"{path}.nodeSelectorTerms[{index}]")
+        for number, requirement in enumerate(term.match_expressions):
+            place = f"{path}.nodeSelectorTerms[{index}].matchExpressions[{number}].key"
+            yield from node_label(requirement.key, place, requirement.values)
 
 
-def node_term(term: placement_pb2.NodeSelectorTerm, path: str) -> Iterator[str]:
-    """Yield the warnings about the labels in one term of a node selector."""
+def node_preference(term: placement_pb2.NodeSelectorTerm, path: str) -> Iterator[str]:
+    """Yield the warnings about the labels in a preferred term. Its values get none, because the pod is
+    placed even if no node has them."""
     for index, requirement in enumerate(term.match_expressions):
-        yield from node_label(requirement.key, f"{path}.matchExpressions[{index}].key", requirement.values)
+        yield from node_label(requirement.key, f"{path}.matchExpressions[{index}].key")
 
 
 def address(text: str, path: str) -> Iterator[str]:
