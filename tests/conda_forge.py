@@ -12,8 +12,9 @@ from cluster.slowness import scaled
 from tests.kubernetes.tools import cached
 
 
-def conda_forge_program(name: str, version: str, *, package: str = "") -> Path:
-    """A program, by default of the package with its name. It must need no other file."""
+def conda_forge_program(name: str, version: str, *, package: str = "", directory: str = "bin") -> Path:
+    """A program, by default of the package with its name. It must need no other file. `directory` is where
+    the package has it."""
 
     def install(scratch: Path, folder: Path) -> None:
         if shutil.which("micromamba") is None:
@@ -27,6 +28,6 @@ def conda_forge_program(name: str, version: str, *, package: str = "") -> Path:
             f"{package or name}={version}",
         ]
         subprocess.run(command, check=True, stdin=subprocess.DEVNULL, timeout=scaled(600))
-        shutil.copy(scratch / "prefix/bin" / name, folder)
+        shutil.copy(scratch / "prefix" / directory / name, folder)
 
     return cached(f"{name}-{version}", install) / name

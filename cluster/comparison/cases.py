@@ -26,6 +26,8 @@ class Case:
     """One request. `only`: the parts of the answer's body that are compared; empty: all.
 
     For one that `is_generated`, all refusals count as the same answer, and managed fields are not compared.
+    For one that `is_life`, only the fields that users own are. It is sent again until the answer has the
+    paths in `until`.
     """
 
     name: str
@@ -36,6 +38,8 @@ class Case:
     accept: str = _JSON
     only: Sequence[str] = ()
     is_generated: bool = False
+    is_life: bool = False
+    until: Sequence[str] = ()
 
 
 def read_table(name: str) -> Any:
@@ -48,9 +52,7 @@ def load_cases() -> list[Case]:
     cases = []
     for title, objects in read_table("objects.yaml").items():
         api_version, kind = title.split()
-        resource = next(
-            each for each in RESOURCES.values() if (each.api_version, each.kind) == (api_version, kind)
-        )
+        resource = resource_of(title)
         for name, fields in objects.items():
             body = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "$NAMESPACE-a"}, **fields}
             cases.append(
@@ -79,6 +81,11 @@ def _request(name: str, entry: str | dict[str, Any]) -> Case:
         fields.get("accept", _JSON),
         fields.get("only", ()),
     )
+
+
+def resource_of(title: str) -> Resource:
+    """The resource for a title such as `apps/v1 Deployment`."""
+    return next(each for each in RESOURCES.values() if f"{each.api_version} {each.kind}" == title)
 
 
 def collection_of(resource: Resource) -> str:

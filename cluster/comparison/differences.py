@@ -94,8 +94,11 @@ def _comparable(case: Case, answer: Answer) -> dict[str, Any]:
     body = _normalized(answer.body)
     if case.only and answer.code < 300:
         body = {path: _at(body, path.split(".")) for path in case.only}
-    elif case.is_generated and answer.code < 300:
+    elif (case.is_generated or case.is_life) and answer.code < 300:
         body["metadata"].pop("managedFields", None)
+        if case.is_life:
+            body.pop("status", None)
+            body["metadata"].pop("generation", None)
         # Otherwise the known difference in these lists would hide every other one.
         for name in {"taints", "tolerations"} & body.get("spec", {}).keys():
             body["spec"][name] = [it for it in body["spec"][name] if it.get("key") not in _NOT_READY] or None

@@ -51,18 +51,18 @@ Exactly the kinds with a spec have a generation, and Secrets whose data has chan
 - {case: '.* (EndpointSlice|ControllerRevision|PodTemplate|\w+Class|\w+Configuration): .*', path: body.metadata.generation, h9s: absent}
 Fields that only Kubernetes itself uses are missing:
 - {case: ".* DaemonSet: .*", path: '.*\.(annotations|f:metadata)', kubernetes: .*deprecated.daemonset.template.generation.*}
-- {path: 'body.spec.volumeClaimTemplates\[\d\].(apiVersion|kind)', h9s: absent}
+- {path: body.metadata.annotations.deprecated.daemonset.template.generation, h9s: absent}
 - {path: .*(storageVersionHash|lastPhaseTransitionTime), h9s: absent}
 A Node gets its pod range, and a definition and a policy their status, at once; volumes and claims get their finalizers later:
 - {path: "body.spec.podCIDRs?", kubernetes: absent}
 - {case: ".* (CustomResourceDefinition|ValidatingAdmissionPolicy): .*", path: body.status\..*}
-- {case: v1 PersistentVolume.*, path: body.metadata.finalizers, h9s: absent}
+- {case: "(create )?v1 PersistentVolume.*", path: body.metadata.finalizers, h9s: absent}
 Nodes that are not ready have no taint, and pods no default tolerations:
 - {case: 'v1 (Pod|Node): \w+', path: body.spec.(taints|tolerations), kubernetes: .*node.kubernetes.io/not-ready.*}
 - {case: "patch v1 Pod: spec.tolerations.*", path: code, kubernetes: 422 .*existing toleration.*}
 The volume with a pod's token always has the same name, and does not wait for the cluster's certificate:
 - {path: body.spec.*\.name, h9s: '"kube-api-access-token"'}
-- {case: ".*automountServiceAccountToken.*", path: .*configMap.optional}
+- {case: ".*automountServiceAccountToken.*|.* v1 Pod: plain", path: .*configMap.optional}
 Amounts below a thousandth are not rounded up, and an image with an invalid name is pulled Always:
 - {path: body\..*, kubernetes: '"1m"', h9s: '"100u"'}
 - {case: '.*\.image = .*', path: .*imagePullPolicy}
@@ -98,6 +98,9 @@ A signing request that h9s will not sign as it is gets a refusal or a warning at
 - {case: '.* CertificateSigningRequest: spec.usages.*', path: code, h9s: 403 .*the usages must be.*}
 - {case: '.* CertificateSigningRequest: spec.(expirationSeconds|signerName) .*', path: warnings, kubernetes: absent}
 - {case: '.* CertificateSigningRequest: .*', path: body.spec.(groups|uid)}
+A Job, a Pod and a PodDisruptionBudget can be replaced by the manifest that created them:
+- {case: 'replace .* (Job|Pod|PodDisruptionBudget): plain', path: code, kubernetes: 422 .*, h9s: 200}
+- {case: 'replaced .* (Job|Pod|PodDisruptionBudget): plain', path: body.(metadata.labels|spec.parallelism|spec.maxUnavailable)}
 A warning about a StatefulSet's claim has the whole path:
 - {case: ".* StatefulSet: .*", path: warnings, kubernetes: '.*volumeClaimTemplates\[0\].resources.*'}
 - {case: ".* StatefulSet: .*", path: warnings, h9s: '.*volumeClaimTemplates\[0\].spec.resources.* bytes.*'}

@@ -18,10 +18,12 @@ import yaml
 from cluster.comparison.cases import Case
 from cluster.kubernetes_apiserver import open_session
 from cluster.slowness import scaled
+from h9s.concurrency.waiting import wait_until
 from h9s.errors import UnavailableError
 
 _TIMEOUT = aiohttp.ClientTimeout(scaled(60))
 _AT_A_TIME = 32
+_SETTLE_SECONDS = scaled(60)
 _NAMESPACE = "/api/v1/namespaces/$NAMESPACE"
 _CREATE = Case("create the namespace", "POST", "/api/v1/namespaces", '{"metadata": {"name": "$NAMESPACE"}}')
 #: Kubernetes refuses pods without it, and leaves it to a controller, which need not run.
@@ -53,7 +55,7 @@ async def answers_of(
             await _send(session, _ADD_ACCOUNT, variables)
             answers: list[Answer] = []
             for batch in _batches(cases):
-                answers += await asyncio.gather(*(_send(session, case, variables) for case in batch))
+                answers += await asyncio.gather(*(_settled(session, case, variables) for case in batch))
                 variables |= _variables_of(answers[-1])
             return answers
         finally:
@@ -74,6 +76,31 @@ async def openapi_of(kubeconfig: Path, *, server: str = "") -> Any:
     if answer.code != 200:
         raise UnavailableError(f"the server of {kubeconfig} did not send its OpenAPI: {answer.body}")
     return answer.body
+
+
+async def _settled(session: aiohttp.ClientSession, case: Case, variables: dict[str, str]) -> Answer:
+    """The answer, once it has what the case waits for."""
+
+    async def missing() -> str:
+        return _missing((await _send(session, case, variables)).body, case.until)
+
+    if case.until:
+        await wait_until(missing, what=f"the controllers ({case.name})", timeout=_SETTLE_SECONDS)
+    return await _send(session, case, variables)
+
+
+def _missing(obj: Any, paths: Sequence[str]) -> str:
+    """What the controllers have not written into the object yet, or ""."""
+    if obj.get("kind") == "Status":
+        return str(obj["message"])
+    for path in paths:
+        part, name = path.split(".")
+        value = obj.get(part, {}).get(name)
+        if not value:
+            return f"it has no {path}"
+        if name == "observedGeneration" and value != obj["metadata"]["generation"]:
+            return f"{path} is outdated"
+    return ""
 
 
 async def _send(session: aiohttp.ClientSession, case: Case, variables: dict[str, str]) -> Answer:

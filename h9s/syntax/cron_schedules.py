@@ -222,7 +222,7 @@ def _number(text: str, field: _Field) -> int:
     raise InvalidError(f"{text!r} is no {field.name}")
 
 
-#: When the schedule or its time zone was last changed, in seconds since 1970.
+#: On a CronJob: when its schedule or time zone was last changed, in seconds since 1970. Only h9s writes it.
 SCHEDULE_CHANGE_ANNOTATION = "h9s.io/schedule-changed-at"
 #: How many digits are read; what has more was not written by a server.
 _LONGEST_NUMBER = 18

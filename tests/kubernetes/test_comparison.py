@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.comparison.lives import load_lives
 from cluster.kubernetes_apiserver import (
     APISERVER_PACKAGES,
     install_packages,
@@ -52,6 +53,16 @@ async def test_there_are_no_new_differences(tmp_path, share, least):
     counted = re.search(r"(\d+) requests: ", done.stdout)
     assert counted is not None
     assert int(counted[1]) > least
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("etcd")
+async def test_objects_stay_as_in_kubernetes_through_updates_and_controllers(tmp_path):
+    programs = Path(os.environ.get("BIN") or tools.control_plane())
+    async with kubernetes_apiserver(tmp_path, programs=programs) as kubeconfig:
+        done = await asyncio.to_thread(compare, kubeconfig, "--controllers")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert f"{len(load_lives())} requests: " in done.stdout
 
 
 def test_a_missing_kubeconfig_is_named(tmp_path):

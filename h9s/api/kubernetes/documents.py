@@ -7,11 +7,12 @@ from typing import Any, NamedTuple
 import orjson
 from google.protobuf.message import Message
 
-from h9s._pb import apps_pb2, autoscaling_pb2, core_pb2, extensions_pb2, meta_pb2
+from h9s._pb import apps_pb2, autoscaling_pb2, core_pb2, extensions_pb2
 from h9s._pb.access_pb2 import UserInfo
 from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.kubernetes import events
 from h9s.api.kubernetes.kubernetes_json import KubernetesReader, KubernetesWriter, SharingWriter, compact_json
+from h9s.api.kubernetes.notes import without_notes
 from h9s.api.manifests import conversion, json_mapping
 from h9s.api.manifests.json_writer import map_value
 from h9s.api.nodes import scrape_ports
@@ -33,10 +34,14 @@ class Decoded(NamedTuple):
     unknown: list[str]
 
 
-def to_document(message: ApiObject, api_version: str) -> Document:
-    """Return the object as Kubernetes writes it in this version. The caller may change the result."""
+def to_document(message: ApiObject, api_version: str, *, with_notes: bool = False) -> Document:
+    """Return the object as Kubernetes writes it in this version. The caller may change the result.
+
+    `with_notes` is for h9s' own web page (see `notes.py`).
+    """
     kind = kind_of(message)
-    document = {"kind": kind.kind, "apiVersion": kind.api_version, **_fields(message, _WRITER)}
+    shown = message if with_notes else without_notes(message)
+    document = {"kind": kind.kind, "apiVersion": kind.api_version, **_fields(shown, _WRITER)}
     if api_version == events.API_VERSION:
         return events.from_core(document)
     if api_version != kind.api_version:
@@ -49,8 +54,10 @@ def item_text(message: ApiObject, api_version: str) -> bytes:
 
     It is faster for objects that resemble others.
     """
-    is_stored_version = api_version == kind_of(message).api_version
-    document = _fields(message, _SHARING_WRITER) if is_stored_version else to_document(message, api_version)
+    if api_version == kind_of(message).api_version:
+        document = _fields(without_notes(message), _SHARING_WRITER)
+    else:
+        document = to_document(message, api_version)
     document.pop("kind", None)
     document.pop("apiVersion", None)
     return compact_json(document)
@@ -61,6 +68,10 @@ def _fields(message: ApiObject, writer: KubernetesWriter) -> Document:
     document = writer.write(message)
     if isinstance(message, apps_pb2.ControllerRevision):
         _rewrite_template(document.get("data", {}).get("spec"))
+    elif isinstance(message, apps_pb2.StatefulSet):
+        # Kubernetes adds these two to every template, whether or not the manifest had them.
+        for template in document["spec"].get("volumeClaimTemplates", ()):
+            template.update(kind="PersistentVolumeClaim", apiVersion="v1")
     elif isinstance(message, autoscaling_pb2.HorizontalPodAutoscaler):
         _add_zero_utilization(document)
     elif isinstance(message, core_pb2.Node) and (port := scrape_ports.port_of(message)):
@@ -70,9 +81,9 @@ def _fields(message: ApiObject, writer: KubernetesWriter) -> Document:
     return document
 
 
-def metadata_document(metadata: meta_pb2.ObjectMeta) -> Document:
-    """Return the `metadata` of a document."""
-    return _WRITER.write(metadata)
+def metadata_document(message: ApiObject) -> Document:
+    """Return the `metadata` of the object's document."""
+    return _WRITER.write(without_notes(message).metadata)
 
 
 def user_document(user: UserInfo) -> dict[str, Any]:
@@ -120,7 +131,8 @@ def keep_unchanged(new: ApiObject, live: ApiObject, api_version: str) -> None:
     """Give each field of `new` that the client has not changed the exact value of `live`, in place.
 
     A document does not show all that is stored: fractions of seconds, or whether an empty object is set.
-    Without this, writing back what was read could start a rollout or change an immutable field.
+    Without this, writing back what was read could start a rollout or change an immutable field. `live`
+    must be without its notes (`notes.py`).
     """
     shown, _ = _read(to_document(live, api_version), kind_of(live), is_limited=False)
     _restore(new, shown, live)

@@ -14,6 +14,8 @@ SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 MANAGED_BY_LABEL = "endpointslice.kubernetes.io/managed-by"
 #: On EndpointSlices and Endpoints: their Service has no address of its own.
 HEADLESS_LABEL = "service.kubernetes.io/headless"
+#: On a Service: its `loadBalancerIP`, if h9s has chosen that address from a pool. Only h9s writes it.
+CHOSEN_ADDRESS = "h9s.io/chosen-address"
 
 #: (namespace, name).
 Key: TypeAlias = tuple[str, str]
@@ -158,6 +160,35 @@ def load_balancer_address(service: services_pb2.Service, network: network_pb2.Cl
     return spec.load_balancer_ip if any(number in pool for pool in pools) else ""
 
 
+def has_chosen_address(service: services_pb2.Service) -> bool:
+    """Return whether the Service has a `loadBalancerIP` that its author has not asked for."""
+    address = service.spec.load_balancer_ip
+    return bool(address) and service.metadata.annotations.get(CHOSEN_ADDRESS) == address
+
+
+def set_chosen_address(service: services_pb2.Service, address: str) -> None:
+    """Give the Service a `loadBalancerIP` with the note that h9s has chosen it, in place. "" removes both."""
+    service.spec.load_balancer_ip = address
+    if address:
+        service.metadata.annotations[CHOSEN_ADDRESS] = address
+    else:
+        service.metadata.annotations.pop(CHOSEN_ADDRESS, None)
+
+
+def keep_load_balancer_address(new: services_pb2.Service, old: services_pb2.Service) -> None:
+    """Let a load balancer of h9s keep its address if an update names none, in place."""
+    names_none = not new.spec.load_balancer_ip
+    is_same = has_chosen_address(new) and new.spec.load_balancer_ip == old.spec.load_balancer_ip
+    stays_balancer = uses_builtin_load_balancer(new.spec) and uses_builtin_load_balancer(old.spec)
+    if stays_balancer and (names_none or is_same):
+        set_chosen_address(new, old.spec.load_balancer_ip)
+    elif is_same:
+        set_chosen_address(new, "")
+    else:
+        # Admission policies do not see a chosen address, so nobody may pass their own off as one.
+        new.metadata.annotations.pop(CHOSEN_ADDRESS, None)
+
+
 def keep_allocated(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpec) -> None:
     """Complete an update of a Service with the addresses and ports that it was given before, in place.
 
@@ -168,8 +199,6 @@ def keep_allocated(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpec)
         new.cluster_ip = new.cluster_ip or old.cluster_ip
         if not new.cluster_ips or (new.cluster_ips == old.cluster_ips and new.cluster_ip != old.cluster_ip):
             new.cluster_ips[:] = [new.cluster_ip] if new.cluster_ip else []
-    if new.type == old.type == "LoadBalancer":
-        new.load_balancer_ip = new.load_balancer_ip or old.load_balancer_ip
     if needs_health_check_port(new) and needs_health_check_port(old) and not new.health_check_node_port:
         new.health_check_node_port = old.health_check_node_port
     if needs_node_ports(new) and needs_node_ports(old):

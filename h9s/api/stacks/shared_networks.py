@@ -4,9 +4,9 @@ A pod joins a shared network by carrying the network's label, and anybody who wr
 So a confined namespace has a list of networks, which only an administrator can change. Admission refuses a
 label that the list lacks, and the proxies ignore such a label on a pod that already exists.
 
-Admission gives a namespace an empty list on confining it. A confined namespace without a list therefore
-comes from h9s 0.4.0 or earlier. It is not restricted until it gets a list of the networks that it uses, which
-happens at the end of the upgrade, or when it is restored from a backup.
+If a namespace is confined without a list, admission gives it a note that counts as an empty one. A confined
+namespace with neither therefore comes from h9s 0.4.0 or earlier. It is not restricted until it gets a list of
+the networks that it uses, which happens at the end of the upgrade, or when it is restored from a backup.
 """
 
 from __future__ import annotations
@@ -24,6 +24,8 @@ from h9s.api.workloads.pod_templates import template_of
 #: A namespace's annotation: the shared networks that its pods may join although it is confined, separated by
 #: commas.
 SHARED_NETWORKS = "h9s.io/shared-networks"
+#: On a namespace that was confined without `shared-networks`: its list is empty. h9s writes it.
+NO_SHARED_NETWORKS = "h9s.io/no-shared-networks"
 #: From this feature level on, all servers enforce the list.
 LEVEL = 16
 #: The most networks that are listed automatically. The annotations of an object have a limited size.
@@ -37,7 +39,8 @@ JOINING_KINDS = tuple(
 def lacks_list(namespace: ObjectMeta) -> bool:
     """Return whether an earlier version has confined the namespace, and its networks have not been listed
     yet."""
-    return is_confined(namespace) and SHARED_NETWORKS not in namespace.annotations
+    has_list = SHARED_NETWORKS in namespace.annotations or NO_SHARED_NETWORKS in namespace.annotations
+    return is_confined(namespace) and not has_list
 
 
 def listed_networks(namespace: ObjectMeta) -> list[str]:

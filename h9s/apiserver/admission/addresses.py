@@ -24,10 +24,14 @@ from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.network import cluster_network
 from h9s.api.network.cluster_network import CLUSTER_NETWORK, Ranges, address, number_of, ranges_of
 from h9s.api.network.services import (
+    CHOSEN_ADDRESS,
+    has_chosen_address,
     has_cluster_ip,
     keep_allocated,
+    keep_load_balancer_address,
     needs_health_check_port,
     needs_node_ports,
+    set_chosen_address,
     uses_builtin_load_balancer,
 )
 from h9s.api.objects import encode
@@ -74,6 +78,7 @@ class Addresses:
         """Keep the allocated addresses of `old` where `new` has none, in place."""
         if isinstance(new, services_pb2.Service) and isinstance(old, services_pb2.Service):
             keep_allocated(new.spec, old.spec)
+            keep_load_balancer_address(new, old)
         elif isinstance(new, core_pb2.Node) and isinstance(old, core_pb2.Node) and not new.spec.pod_cidr:
             new.spec.pod_cidr = old.spec.pod_cidr
             new.spec.pod_cidrs[:] = old.spec.pod_cidrs
@@ -87,6 +92,9 @@ class Addresses:
             return
         if old is not None:
             self._release(old, required_allocations(new), index)
+        elif isinstance(new, services_pb2.Service):
+            # An address in a new Service is its author's, also if the manifest is an export with this note.
+            new.metadata.annotations.pop(CHOSEN_ADDRESS, None)
         key = self._keys.read_object(CLUSTER_NETWORK, "", cluster_network.NAME, index)
         network = cast("network_pb2.ClusterNetwork | None", key.decode(CLUSTER_NETWORK))
         if network is None:
@@ -176,7 +184,10 @@ class _Allocator:
         # addresses until it asks for an address.
         stays = self._was_balancer and not spec.load_balancer_ip
         if uses_builtin_load_balancer(spec) and self._ranges.load_balancers and not stays:
-            self._load_balancer(spec)
+            self._load_balancer(service)
+        elif has_chosen_address(service):
+            # The update has removed a `loadBalancerIP`, and without pools there is no address to keep.
+            set_chosen_address(service, "")
 
     def _cluster_ip(self, spec: services_pb2.ServiceSpec) -> None:
         ranges, path = self._ranges, "spec.clusterIP"
@@ -228,12 +239,13 @@ class _Allocator:
         )
         return int(found or 0)
 
-    def _load_balancer(self, spec: services_pb2.ServiceSpec) -> None:
+    def _load_balancer(self, service: services_pb2.Service) -> None:
+        spec = service.spec
         pools, path = self._ranges.load_balancers, "spec.loadBalancerIP"
         number = number_of(spec.load_balancer_ip)
         fits = any(number in pool for pool in pools)
         if not self._claim(LOAD_BALANCER, spec.load_balancer_ip, path, "" if fits else "is not in any pool"):
-            spec.load_balancer_ip = self._pick(LOAD_BALANCER, pools, address)
+            set_chosen_address(service, self._pick(LOAD_BALANCER, pools, address))
             self._report_if_none(
                 spec.load_balancer_ip, path, "no free address was found in the load balancers' pools"
             )

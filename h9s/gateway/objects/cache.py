@@ -76,18 +76,18 @@ class SerializedObject:
     @property
     def brief(self) -> bytes:
         """The object without managed fields and the last applied manifest. Secrets and ConfigMaps have
-        their keys, with empty values."""
+        their keys, with empty values. It has h9s' notes, which the web page reads."""
         if not self._brief:
             message = self._versioned(self.message())
             _abridge(message)
-            self._brief = compact_json(to_document(message, self.resource.api_version))
+            self._brief = compact_json(to_document(message, self.resource.api_version, with_notes=True))
         return self._brief
 
     @property
     def metadata(self) -> bytes:
         """The value of `metadata`."""
         if not self._metadata:
-            self._metadata = compact_json(metadata_document(self._versioned(self._stored()).metadata))
+            self._metadata = compact_json(metadata_document(self._versioned(self._stored())))
         return self._metadata
 
     @property

@@ -12,6 +12,7 @@ from h9s.api import managed_fields, resource_versions
 from h9s.api.custom_resources import objects as custom_objects
 from h9s.api.kinds import ApiObject
 from h9s.api.kubernetes.documents import from_document, keep_unchanged, to_stored_version
+from h9s.api.kubernetes.notes import restore_notes, without_notes
 from h9s.api.patch import json_patch, merge_patch, strategic_merge_patch
 from h9s.errors import FieldError, InvalidError
 from h9s.gateway.custom.resources import CustomResource
@@ -92,7 +93,8 @@ class Change:
         if field_of(self._body, "metadata.managedFields", list):
             raise bad_request("metadata.managedFields must be nil")
         _, config = self._decode(self._body, live)
-        current = live.message() if live else None
+        stored = live.message() if live else None
+        current = None if stored is None else without_notes(stored)
 
         def read(document: dict[str, Any]) -> ApiObject:
             merged = from_document(document, request.kind).message
@@ -118,11 +120,15 @@ class Change:
                 for problem in error.field_errors
             ]
             raise StatusError(409, "Conflict", error.message, {"causes": causes}) from error
-        return restrict(new, current, request.resource, request.subresource)
+        new = restrict(new, current, request.resource, request.subresource)
+        if stored is not None:
+            restore_notes(new, stored)
+        return new
 
     def _updated(self, new: ApiObject, live: SerializedObject | None) -> ApiObject:
         """Return the part of `new` that this request may write, with its field managers recorded."""
-        current = live.message() if live else None
+        stored = live.message() if live else None
+        current = None if stored is None else without_notes(stored)
         subresource = self._request.subresource
         if current is not None:
             # A document does not show all that is stored, such as fractions of seconds. Fields that the
@@ -137,6 +143,8 @@ class Change:
             subresource=subresource,
             kind=self._request.kind,
         )
+        if stored is not None:
+            restore_notes(new, stored)
         return new
 
     def _decode(

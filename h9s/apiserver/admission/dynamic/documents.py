@@ -17,6 +17,7 @@ from h9s.api.custom_resources import scale
 from h9s.api.custom_resources.json_values import field_names, value_at
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.kubernetes.documents import Document, from_document, keep_unchanged, to_document
+from h9s.api.kubernetes.notes import restore_notes, without_notes
 from h9s.api.kubernetes.scale import scale_document
 from h9s.api.objects import from_any
 from h9s.api.patch.standard import json_patch
@@ -131,7 +132,8 @@ def _read(shown: Shown, live: ApiObject, before: Document, after: Document) -> A
     new = from_document(after, kind_of(live)).message
     new.metadata.resource_version = live.metadata.resource_version
     # JSON does not show all that is stored, so fields that the mutation left alone are taken from `live`.
-    keep_unchanged(new, live, shown.api_version)
+    keep_unchanged(new, without_notes(live), shown.api_version)
+    restore_notes(new, live)
     if isinstance(new, CustomObject) and isinstance(live, CustomObject):
         new.plural = live.plural
     elif new != live:

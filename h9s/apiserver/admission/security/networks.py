@@ -13,6 +13,7 @@ from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.objects import decode
 from h9s.api.stacks.shared_networks import (
     JOINING_KINDS,
+    NO_SHARED_NETWORKS,
     SHARED_NETWORKS,
     lacks_list,
     listed_networks,
@@ -43,14 +44,16 @@ def keep_list(new: ObjectMeta, old: ObjectMeta) -> str:
 
     A manifest or a revision from before the upgrade has no list, and must not cut off running pods. Return a
     warning if the old list was put back and is not empty, and otherwise ""."""
+    new.annotations.pop(NO_SHARED_NETWORKS, None)
     if not lacks_list(new):
         return ""
     if lacks_list(old):
         # The previous release has confined this namespace. An empty list would cut off its pods.
         return ""
-    new.annotations[SHARED_NETWORKS] = old.annotations.get(SHARED_NETWORKS, "")
-    if not listed_networks(new):
+    if not listed_networks(old):
+        new.annotations[NO_SHARED_NETWORKS] = "true"
         return ""
+    new.annotations[SHARED_NETWORKS] = old.annotations[SHARED_NETWORKS]
     return (
         f"the annotation {SHARED_NETWORKS} stays as it is while the namespace is confined: to empty the list,"
         f" run `howbectl annotate namespace {new.name} --overwrite {SHARED_NETWORKS}=`"

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from h9s.api.kinds import ApiObject
+from h9s.api.kubernetes.notes import restore_notes, without_notes
 from h9s.api.managed_fields import ApplyConflictError, record_update
 from h9s.api.managed_fields.conflicts import Conflict
 from h9s.api.managed_fields.custom_objects import declared_content
@@ -82,7 +83,9 @@ def edit(
     declared_content(manifest.message, manifest.kind)
     before = _content(original.message)
     mine = _content(manifest.message)
-    theirs = to_dict(current)
+    # The text that was edited comes from the REST API, which does not show h9s' notes.
+    shown = without_notes(current)
+    theirs = to_dict(shown)
     problems = []
     if manifest.kind.has_status:
         if mine.get("status") != before.get("status"):
@@ -91,7 +94,8 @@ def edit(
         before["status"] = mine["status"] = ABSENT
     contested: list[str] = []
     wanted = from_dict(_merged(before, mine, theirs, "", contested), custom=[manifest.kind])
-    record_update(wanted, current, manager=_EDIT_MANAGER, now=now, kind=manifest.kind)
+    record_update(wanted, shown, manager=_EDIT_MANAGER, now=now, kind=manifest.kind)
+    restore_notes(wanted, current)
     if not force:
         message = "somebody else has changed it since the edit began"
         problems += manifest.problems(CONFLICT, [FieldError(path, message) for path in contested])

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from h9s._pb import core_pb2
+from h9s.api.stacks.shared_networks import allowed_networks
 from h9s.client import operations
 from h9s.errors import ForbiddenError, InvalidError
 from tests.builders.metadata import namespace
@@ -87,7 +88,7 @@ def test_what_loses_its_network_is_named_and_can_still_be_changed(before, after)
         f'existing {kind} "web" violates h9s.io/confined: the shared network backend'
         for kind in ("pod", "deployment")
     ]
-    assert world.get(core_pb2.Namespace, "default").metadata.annotations[LIST] == ""
+    assert allowed_networks(world.get(core_pb2.Namespace, "default").metadata) == frozenset()
 
     old_pod.metadata.labels["note"] = "old"
     workload.spec.replicas = 2

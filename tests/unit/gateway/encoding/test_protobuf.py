@@ -48,7 +48,11 @@ def test_every_resource_of_kubernetes_is_in_the_table():
 @each_of([each for each in STANDARD if each.api_version != "autoscaling/v2beta1"])
 def test_kubernetes_has_every_field_that_is_written(resource):
     document = to_document(filled(resource.stored.message()), resource.api_version)
-    assert protobuf.decode(protobuf.encode(document)) == document
+    encoded = protobuf.encode(document)
+    # In Kubernetes' protobuf, an object inside another one has no fields for its kind.
+    for template in document.get("spec", {}).get("volumeClaimTemplates", ()):
+        del template["apiVersion"], template["kind"]
+    assert protobuf.decode(encoded) == document
     head = {"apiVersion": resource.api_version, "kind": f"{resource.kind}List", "metadata": {"continue": "c"}}
     item = {name: value for name, value in document.items() if name not in ("apiVersion", "kind")}
     listed = {**head, "items": [item] * 2}

@@ -30,7 +30,11 @@ export function runTime(job) {
 
 export const keysOf = ({ data, binaryData }) => Object.keys({ ...data, ...binaryData });
 /** @param {ApiObject} object */
-export const classOf = ({ metadata, spec }) => metadata.annotations?.["h9s.io/moved-to-class"] ?? spec.storageClassName;
+export function classOf({ metadata, spec }) {
+  // The note of a move is only in the page's own copy of a claim, and not in what the REST API shows.
+  const claim = cluster.get("PersistentVolumeClaim", metadata.namespace, metadata.name);
+  return claim?.metadata.annotations?.["h9s.io/moved-to-class"] ?? spec.storageClassName;
+}
 export const sizeOf = ({ spec, status }) => (status?.capacity ?? spec.capacity ?? spec.resources?.requests)?.storage;
 export const isDefaultClass = ({ metadata }) =>
   metadata.annotations?.["storageclass.kubernetes.io/is-default-class"] === "true";
