@@ -50,6 +50,8 @@ class Fault(StrEnum):
 
     REGISTRY_UNREACHABLE = "RegistryUnreachable"
     RATE_LIMITED = "RateLimited"
+    #: The registry answers with an error of its own, such as 503.
+    REGISTRY_FAILING = "RegistryFailing"
     PULL_DENIED = "PullDenied"
     IMAGE_NOT_FOUND = "ImageNotFound"
     PINNED_IMAGE_GONE = "PinnedImageGone"

@@ -28,6 +28,10 @@ _PULLS = {
         "the registry of the image {} is rate limiting pulls from this node",
         f"wait, add credentials to imagePullSecrets, or {_LOAD}",
     ),
+    Fault.REGISTRY_FAILING: (
+        "the registry of the image {} is failing at present",
+        f"wait, because the node tries again by itself, or {_LOAD}",
+    ),
     Fault.IMAGE_NOT_FOUND: (
         "the image {} does not exist in its registry",
         f"fix the image name or tag, or {_LOAD}",

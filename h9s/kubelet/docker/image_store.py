@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
+import tomllib
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from h9s.kubelet.docker import pause_image
@@ -14,9 +17,12 @@ from h9s.kubelet.docker.images import Images
 from h9s.kubelet.images.garbage_policy import DiskUsage, StoredImage, usual_name
 from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError
 
+logger = logging.getLogger(__name__)
+
 #: An engine with containerd's image store has this entry in its `DriverStatus`.
 _CONTAINERD_STORE = ["driver-type", "io.containerd.snapshotter.v1"]
-#: The engine does not tell where containerd keeps the images, so containerd's default is assumed.
+#: The engine does not tell where containerd keeps the images. That is `root` in this file, or else a default.
+_CONTAINERD_CONFIG = Path("/etc/containerd/config.toml")
 _CONTAINERD_ROOT = "/var/lib/containerd"
 
 
@@ -77,10 +83,24 @@ def _names(listed: list[str] | None) -> tuple[str, ...]:
     return tuple(usual_name(name) for name in listed or () if not name.startswith("<none>"))
 
 
-def image_folder(info: Mapping[str, Any]) -> str:
+def image_folder(info: Mapping[str, Any], containerd_config: Path = _CONTAINERD_CONFIG) -> str:
     """Return where the engine with this information keeps images and the layers of containers."""
     root = str(info["DockerRootDir"])
     uses_containerd_store = _CONTAINERD_STORE in (info.get("DriverStatus") or ())
     # A containerd that the engine has started itself keeps its data in the engine's directory.
-    is_outside_root = uses_containerd_store and not os.path.isdir(f"{root}/containerd")
-    return _CONTAINERD_ROOT if is_outside_root and os.path.isdir(_CONTAINERD_ROOT) else root
+    if not uses_containerd_store or os.path.isdir(f"{root}/containerd/daemon"):
+        return root
+    containerd_root = _containerd_root(containerd_config)
+    return containerd_root if os.path.isdir(containerd_root) else root
+
+
+def _containerd_root(config: Path) -> str:
+    """Return the folder in which containerd keeps its data with this configuration file."""
+    try:
+        settings = tomllib.loads(config.read_text(encoding="utf-8"))
+    except FileNotFoundError:
+        return _CONTAINERD_ROOT
+    except (OSError, ValueError) as error:
+        logger.warning("cannot read %s, so images are taken to be in %s: %s", config, _CONTAINERD_ROOT, error)
+        return _CONTAINERD_ROOT
+    return str(settings.get("root") or _CONTAINERD_ROOT)

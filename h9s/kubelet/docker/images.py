@@ -5,6 +5,9 @@ the newer of two images: a `fallback` that the caller names, and the local image
 `allow_cached` is set. A registry is down if it cannot be reached, fails or limits its rate. If it refuses the
 image, the pull fails. After a failed connection, pods that have a substitute do not ask the registry again
 for a while.
+
+The engine has only a few slots for the downloads of all pulls, and says nothing while a pull waits for one.
+So the time limit of a pull starts again whenever another pull makes progress, unless it has a fallback.
 """
 
 from __future__ import annotations
@@ -15,19 +18,19 @@ import hashlib
 import json
 import os
 import posixpath
-import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar
 
-from h9s.api.details import Fault
+from h9s.api.details import Details, Fault
 from h9s.clock import Clock
 from h9s.concurrency.tasks import shielded
 from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet.containers.pull_credentials import matching
+from h9s.kubelet.docker import registry_answers
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.request_coalescer import RequestCoalescer
 from h9s.kubelet.runtime.configs import Login
@@ -56,28 +59,6 @@ _STALL_SECONDS = 300.0
 #: once.
 _URGENT_SECONDS = 5.0
 _URGENT_STALL_SECONDS = 20.0
-#: The engine's messages if no registry has answered: errors of Go's net and net/http packages.
-_UNREACHABLE = re.compile(
-    r"dial (?:tcp|udp)|no such host|server misbehaving|name resolution|i/o timeout|connection refused"
-    r"|connection reset by peer|network is unreachable|no route to host|TLS handshake timeout"
-    r"|Client\.Timeout exceeded|context deadline exceeded|request canceled while waiting for connection"
-    r"|(?:: |unexpected )EOF$",
-    re.IGNORECASE,
-)
-#: The engine's messages if a registry answers with 429 or 5xx, which says nothing about the image or the
-#: login.
-_OVERLOADED = re.compile(
-    r"toomanyrequests|\b429 Too Many Requests|HTTP (?:429|5\d\d) response|status(?: code)?:? (?:429|5\d\d)\b"
-    r"|\b5\d\d (?:Internal Server Error|Bad Gateway|Service Unavailable|Gateway Time-?out)",
-    re.IGNORECASE,
-)
-#: The words with which registries refuse a pull. The first match counts.
-_REFUSALS = {
-    Fault.WRONG_PLATFORM: "no matching manifest for|no match for platform",
-    Fault.RATE_LIMITED: "toomanyrequests|too many requests",
-    Fault.IMAGE_NOT_FOUND: "manifest unknown|not found",
-    Fault.PULL_DENIED: "denied|unauthorized|forbidden|auth credentials",
-}
 #: What makes an image behave as it does, beside its layers.
 _SETTINGS = ("Entrypoint", "Cmd", "Env", "User", "WorkingDir", "Volumes")
 #: The image, the logins and the timeout of a pull.
@@ -111,6 +92,10 @@ class Images:
         self._failures: dict[str, str] = {}
         #: By repository and layer: the downloaded and the expected bytes of the pulls in progress.
         self._downloads: dict[str, dict[str, tuple[int, int]]] = {}
+        #: The time limits of the pulls that wait for their turn if they must, each with its seconds.
+        self._patient_limits: dict[asyncio.Timeout, float] = {}
+        #: How often a download has made progress.
+        self._download_steps = 0
         self._lookups: RequestCoalescer[str, Image | None] = RequestCoalescer(
             self._find_all, name="images looked up"
         )
@@ -200,7 +185,7 @@ class Images:
         except RuntimeUnavailableError:
             raise
         except RuntimeFailureError as error:
-            if _UNREACHABLE.search(error.message):
+            if _fault_of(image, error) == Fault.REGISTRY_UNREACHABLE:
                 raise RegistryUnreachableError(error.message) from error
             raise
         found = (
@@ -299,13 +284,15 @@ class Images:
         query = {"fromImage": repository, "tag": tag}
         # `timeout` limits the wait for the first progress, and `stall` each later wait. Only a pull with a
         # fallback has the urgent timeout.
-        stall = _URGENT_STALL_SECONDS if timeout == _URGENT_SECONDS else _STALL_SECONDS
+        is_urgent = timeout == _URGENT_SECONDS
+        stall = _URGENT_STALL_SECONDS if is_urgent else _STALL_SECONDS
         #: The last progress of each layer. With containerd's image store, the engine repeats its lines while
         #: nothing comes.
         last_lines: dict[str, object] = {}
         downloads = self._downloads[repository] = {}
+        steps_before = self._download_steps
         try:
-            async with time_limit(timeout) as limit:
+            async with self._pull_limit(timeout, is_patient=not is_urgent) as limit:
                 request = self._engine.stream("POST", "/images/create", query=query, headers=headers)
                 async with request as response, aclosing(response.json_lines()) as lines:
                     async for line in lines:
@@ -315,15 +302,18 @@ class Images:
                         layer = str(line.get("id"))
                         if last_lines.get(layer) != progress:
                             last_lines[layer] = progress
-                            limit.reschedule(asyncio.get_running_loop().time() + stall)
+                            self._note_progress(limit, stall, is_download=line.get("status") == "Downloading")
         except TimeoutError:
             if last_lines:
                 raise BrokenPullError(f"{registry} sent nothing for {stall:.0f} s") from None
+            if is_urgent and self._download_steps != steps_before:
+                # This says nothing about the registry, which is therefore not avoided.
+                raise RegistryDownError("the Docker Engine is busy with other downloads") from None
             raise RegistryUnreachableError(f"{registry} did not respond within {timeout:.0f} s") from None
         except RuntimeUnavailableError:
             raise
         except RuntimeFailureError as error:
-            if not _UNREACHABLE.search(error.message):
+            if _fault_of(image, error) != Fault.REGISTRY_UNREACHABLE:
                 raise
             if last_lines:
                 raise BrokenPullError(error.message) from error
@@ -331,6 +321,29 @@ class Images:
         finally:
             if self._downloads.get(repository) is downloads:
                 del self._downloads[repository]
+
+    @asynccontextmanager
+    async def _pull_limit(self, seconds: float, *, is_patient: bool) -> AsyncIterator[asyncio.Timeout]:
+        """Limit the time of a pull. A patient limit starts again with the progress of any download."""
+        async with time_limit(seconds) as limit:
+            if is_patient:
+                self._patient_limits[limit] = seconds
+            try:
+                yield limit
+            finally:
+                self._patient_limits.pop(limit, None)
+
+    def _note_progress(self, own: asyncio.Timeout, stall: float, *, is_download: bool) -> None:
+        """Give a pull `stall` seconds for its next progress. A download also restarts the patient limits."""
+        now = asyncio.get_running_loop().time()
+        own.reschedule(now + stall)
+        if own in self._patient_limits:
+            self._patient_limits[own] = stall
+        if is_download:
+            self._download_steps += 1
+            for limit, seconds in self._patient_limits.items():
+                if not limit.expired():
+                    limit.reschedule(now + seconds)
 
 
 async def _with_any_login(
@@ -344,6 +357,7 @@ async def _with_any_login(
     limit of its own.
     """
     refusals: dict[str, str] = {}
+    faults = []
     for login in (*logins, None):
         try:
             if login is None:
@@ -357,8 +371,14 @@ async def _with_any_login(
         except RuntimeFailureError as error:
             who = "without them" if login is None else "with the pod's imagePullSecrets"
             refusals.setdefault(error.message, f"{who}: {error.message}" if logins else error.message)
-    failure = RegistryDownError if any(map(_OVERLOADED.search, refusals)) else RuntimeFailureError
-    raise failure("; ".join(refusals.values()))
+            faults.append(_fault_of(image, error))
+    fault = registry_answers.fault_of_all(faults[:-1], faults[-1])
+    failure = RegistryDownError if fault in registry_answers.TEMPORARY else RuntimeFailureError
+    raise Details(fault).attach_to(failure("; ".join(refusals.values())))
+
+
+def _fault_of(image: str, error: RuntimeFailureError) -> str:
+    return registry_answers.fault_of(error.message, parse_reference(image)[1])
 
 
 def _note_download(downloads: dict[str, tuple[int, int]], line: Mapping[str, Any]) -> None:
@@ -400,10 +420,7 @@ def _pull_error(image: str, error: RuntimeFailureError, *, is_here: bool) -> Ima
         message += " (to use the image that is on this machine, set imagePullPolicy: IfNotPresent)"
     if isinstance(error, RegistryUnreachableError | BrokenPullError):
         return ImagePullError("ErrImagePull", message, Fault.REGISTRY_UNREACHABLE)
-    # The image's name is taken out of the answer, because it could contain one of the words of `_REFUSALS`.
-    answer = re.sub(rf"\b{re.escape(image)}\b", "", error.message)
-    fault = next((fault for fault, words in _REFUSALS.items() if re.search(words, answer, re.IGNORECASE)), "")
-    return ImagePullError("ErrImagePull", message, fault)
+    return ImagePullError("ErrImagePull", message, error.fault)
 
 
 def raise_if_failed(line: dict[str, Any]) -> None:

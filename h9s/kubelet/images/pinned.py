@@ -12,8 +12,9 @@ from typing import Protocol
 
 from h9s._pb.core_pb2 import Container
 from h9s._pb.image_pins_pb2 import PinnedImage
-from h9s.api.details import Details, Fault
+from h9s.api.details import Fault
 from h9s.api.images.image_pins import NEVER
+from h9s.kubelet.containers.pull_credentials import matching
 from h9s.kubelet.images.garbage_policy import usual_name
 from h9s.kubelet.images.loaded_images import LoadedImages
 from h9s.kubelet.runtime.configs import Login
@@ -105,7 +106,11 @@ class PinnedImages:
         return self._if_same(await self.puller.find(entry.image), entry)
 
     async def provide(self, entry: PinnedImage, logins: Sequence[Login]) -> Image:
-        """Return the entry's image, which is pulled if it is not here. Raises ImagePullError."""
+        """Return the entry's image, which is pulled if it is not here. Raises ImagePullError.
+
+        The fault is PinnedImageGone only if it is known that no registry has the image, because the remedy
+        for that gives the pod's data to another version.
+        """
         found = await self.find(entry) or self._if_same(await self.loaded(entry.image), entry)
         if found is not None:
             return replace(await self.puller.ensure(found.id, NEVER), by_id=True)
@@ -123,9 +128,7 @@ class PinnedImages:
                     await self.puller.ensure(_by_digest(entry), "IfNotPresent", logins), by_id=True
                 )
             except ImagePullError as error:
-                fault = Details.of_error(error).fault
-                if fault in ("", Fault.IMAGE_NOT_FOUND):
-                    fault = Fault.PINNED_IMAGE_GONE
+                fault = Fault.PINNED_IMAGE_GONE if error.fault == Fault.IMAGE_NOT_FOUND else error.fault
                 raise ImagePullError(
                     error.waiting_reason, f"{missing_version}: {error.message}", fault
                 ) from error
@@ -137,7 +140,13 @@ class PinnedImages:
             # although a registry has it too, so a pull by name is worth a try.
             found = None if entry.loaded else await self.puller.ensure(entry.image, "IfNotPresent", logins)
         except ImagePullError as error:
-            raise problem from error
+            # Registries deny strangers a repository that they do not have.
+            is_denied_to_stranger = error.fault == Fault.PULL_DENIED and not matching(entry.image, logins)
+            if error.fault == Fault.IMAGE_NOT_FOUND or is_denied_to_stranger:
+                raise problem from error
+            raise ImagePullError(
+                "ErrImagePull", f"{problem.message}: {error.message}", error.fault
+            ) from error
         if found := self._if_same(found, entry):
             return found
         raise problem
