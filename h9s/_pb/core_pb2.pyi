@@ -960,8 +960,11 @@ class ContainerStateWaiting(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     VOLUME_PATHS_FIELD_NUMBER: _builtins.int
+    FAULT_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     message: _builtins.str
+    fault: _builtins.str
+    """The code of the failure if it has one, such as WrongPlatform. Manifests do not have it."""
     @_builtins.property
     def volume_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """With the reason WaitingForVolume: the VOLUMEs of the image that need a claim. Manifests do not have it.
@@ -974,10 +977,11 @@ class ContainerStateWaiting(_message.Message):
         reason: _builtins.str = ...,
         message: _builtins.str = ...,
         volume_paths: _abc.Iterable[_builtins.str] | None = ...,
+        fault: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "reason", b"reason", "volume_paths", b"volume_paths"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fault", b"fault", "message", b"message", "reason", b"reason", "volume_paths", b"volume_paths"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -96,7 +96,7 @@ class ImagePullStatus(_message.Message):
     LACKS_NODE_FIELD_NUMBER: _builtins.int
     REPORTS_FIELD_NUMBER: _builtins.int
     lacks_node: _builtins.bool
-    """Old pods are running, and no node could run the new ones."""
+    """No node could run the new pods, while old ones are running or because an image lacks the nodes' architecture."""
     @_builtins.property
     def admitted(self) -> _core_pb2.PodTemplateSpec:
         """The template as admission would change it. Unset until a controller has chosen the nodes."""

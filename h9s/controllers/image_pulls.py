@@ -13,6 +13,7 @@ from h9s._pb.apps_pb2 import DaemonSet, Deployment
 from h9s._pb.core_pb2 import Node, Pod, PodTemplateSpec
 from h9s._pb.image_pulls_pb2 import ImagePull
 from h9s.api.images import image_pins, image_pulls
+from h9s.api.images.loaded_images import platform_of
 from h9s.api.objects import from_object
 from h9s.api.stacks import updates
 from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
@@ -165,9 +166,13 @@ class ImagePullController(Controller[Key]):
             ]
         else:
             own_pods = self._pods_of_service(pull)
-            chosen = self._best_nodes(pull, self._suitable(pod, nodes), own_pods)
+            suitable = self._without_wrong_platforms(pull, self._suitable(pod, nodes))
+            chosen = self._best_nodes(pull, suitable, own_pods)
             is_running = any(runs_on_ready_node(cluster, each) for each in own_pods)
             status.lacks_node = bool(pull.spec.replicas) and is_running and not chosen
+            if not chosen and (unfit := image_pulls.wrong_platforms(pull)):
+                # These nodes keep trying, because the tag may get their architecture.
+                chosen, status.lacks_node = [each.node_name for each in unfit], True
             suits = suitability_test(cluster, pod, nodes)
             copies = (each for record in cluster.records_of(pod) for each in record.status.copies)
             standby = {each.node_name for each in copies if suits(each.node_name)} - set(chosen)
@@ -183,6 +188,21 @@ class ImagePullController(Controller[Key]):
             if record.status.copies:
                 names &= {each.node_name for each in record.status.copies}
         return [nodes[name] for name in names]
+
+    def _without_wrong_platforms(self, pull: ImagePull, nodes: Sequence[ObservedNode]) -> list[ObservedNode]:
+        """Return the nodes without those that cannot run an image of the pull. Other nodes of their platforms
+        are left out too, unless they were chosen before: those may have an emulator."""
+        unfit = {each.node_name for each in image_pulls.wrong_platforms(pull)}
+        platforms = set(map(self._platform, unfit))
+        return [
+            node
+            for node in nodes
+            if node.name not in unfit
+            and (node.name in pull.status.nodes or self._platform(node.name) not in platforms)
+        ]
+
+    def _platform(self, name: str) -> str:
+        return platform_of(self._cluster.nodes.get("", name) or Node())
 
     def _best_nodes(
         self, pull: ImagePull, suitable: Sequence[ObservedNode], own_pods: Sequence[Pod]

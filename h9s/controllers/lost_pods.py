@@ -9,6 +9,7 @@ from collections.abc import Iterable, Sequence
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api.details import Details
+from h9s.api.images import unfit_images
 from h9s.api.objects import controller_of
 from h9s.api.stacks.stack_labels import SERVICE_LABEL
 from h9s.api.volumes import host_folders
@@ -43,6 +44,7 @@ def can_move(
             each is None or matches_any(each, node.metadata.name, node.metadata.labels) for each in affinities
         )
         and passes_static_filters(requirements, observed_node(node))
+        and not unfit_images.unfit_on(node, pod)
         for node in nodes
     )
 

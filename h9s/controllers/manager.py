@@ -49,6 +49,7 @@ from h9s.controllers.stacks.rehearsals import RehearsalController
 from h9s.controllers.stacks.rollback import RollbackController
 from h9s.controllers.state_metrics.exporter import StateExporter
 from h9s.controllers.stateful_set.controller import StatefulSetController
+from h9s.controllers.unfit_images import UnfitImageController
 from h9s.controllers.volumes.claims import ClaimController
 from h9s.controllers.volumes.classes import StorageClassController
 from h9s.controllers.volumes.ephemeral import EphemeralVolumeController
@@ -132,6 +133,7 @@ def _controllers(cluster: Cluster, settings: Settings) -> Sequence[Controller[An
         ImagePinController(cluster),
         StandbyImageController(cluster),
         ImagePullController(cluster),
+        UnfitImageController(cluster),
         RollbackController(cluster),
         CheckpointController(cluster),
         HeldRouteController(cluster),

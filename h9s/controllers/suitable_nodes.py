@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from h9s._pb.core_pb2 import Pod
+from h9s._pb.core_pb2 import Node, Pod
+from h9s.api.images import unfit_images
 from h9s.api.volumes import replication, storage
 from h9s.controllers.cluster import Cluster
 from h9s.placement.filters import passes_static_filters
@@ -27,6 +28,7 @@ def suitability_test(cluster: Cluster, pod: Pod, nodes: Mapping[str, ObservedNod
             and not node.not_ready
             and passes_static_filters(requirements, node)
             and all(matches_any(terms, name, node.labels) for terms in affinities)
+            and not unfit_images.unfit_on(cluster.nodes.get("", name) or Node(), pod)
         )
 
     return suits

@@ -8,6 +8,11 @@ from h9s.api.kinds import ApiObject
 from h9s.diagnosis.verdict import Verdict, command
 
 _LOAD = "load the image onto the nodes with `howbectl image load`"
+#: The next step if an image lacks the architecture of a node.
+FOR_ARCHITECTURE = (
+    "build the image for that architecture too and deploy it under a new tag, or let the pod run on nodes of "
+    "another architecture"
+)
 #: The cause and the next step for a failed pull, by the container's waiting reason or else by the fault.
 _PULLS = {
     "InvalidImageName": ("“{}” is not a valid image name", "fix the image name"),
@@ -24,6 +29,7 @@ _PULLS = {
         "the node cannot get the version of {} that the other pods of this revision have run",
         f"{_LOAD}, or run `howbectl rollout restart` to use the image that the tag points to now",
     ),
+    Fault.WRONG_PLATFORM: ("the image {} is not built for the node's architecture", FOR_ARCHITECTURE),
     Fault.RATE_LIMITED: (
         "the registry of the image {} is rate limiting pulls from this node",
         f"wait, add credentials to imagePullSecrets, or {_LOAD}",

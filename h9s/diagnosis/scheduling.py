@@ -17,6 +17,7 @@ from h9s.api.objects import controller_of
 from h9s.api.scheduling.priorities import NEVER
 from h9s.api.workloads import pods
 from h9s.diagnosis import writers
+from h9s.diagnosis.messages import FOR_ARCHITECTURE
 from h9s.diagnosis.verdict import count, listed
 from h9s.placement import taints
 from h9s.placement.filters import Reason, Shortage, rejections
@@ -48,6 +49,7 @@ _PLAIN = {
     "nodeSelector": ("lacks", "lack", "the label"),
     "nodeAffinity": ("does", "do", "not match Pod's node affinity/selector"),
     "devices": ("lacks", "lack", "the device"),
+    "architecture": ("has", "have", "the wrong architecture for the image"),
     "hostPorts": ("has its", "have their", "host port in use"),
     "pods": ("is", "are", "full of pods"),
     "resources": ("has", "have", "too little free"),
@@ -107,7 +109,12 @@ def change_after(refusal: Unschedulable, pod: Pod, state: SchedulingState) -> st
         return "add a node: `h9s join-command` prints the command"
     owner = controller_of(pod)
     # No change moves a pod away from its data, or a DaemonSet's pod to another node.
-    unchangeable_filters = {"pod", "volumes", "nodeAffinity" if owner and owner.kind == "DaemonSet" else ""}
+    unchangeable_filters = {
+        "pod",
+        "volumes",
+        "architecture",
+        "nodeAffinity" if owner and owner.kind == "DaemonSet" else "",
+    }
     ranked = sorted(refusal.rejections, key=lambda each: sum(map(_cost, _distinct(each.reasons))))
     # For each combination of reasons, keep the node on which they cost the least to remove.
     closest: dict[tuple[str, ...], NodeRejection] = {}
@@ -116,7 +123,10 @@ def change_after(refusal: Unschedulable, pod: Pod, state: SchedulingState) -> st
             closest.setdefault(tuple(reason.summary for reason in each.reasons), each)
     tried = (_change_for(each, pod, state) for each in list(closest.values())[:_CANDIDATES])
     obstacle = refusal.cause or f"on {ranked[0].node}, {'; '.join(failed_constraints(ranked[0]))}"
-    change = next(filter(None, tried), f"fix this first: {obstacle}")
+    last_resort = f"fix this first: {obstacle}"
+    if all(reason.filter == "architecture" for reason in ranked[0].reasons):
+        last_resort = f"on {ranked[0].node}, {ranked[0].reasons[0]}: {FOR_ARCHITECTURE}"
+    change = next(filter(None, tried), last_resort)
     full_nodes = [each.node for each in ranked if all(reason.shortage for reason in each.reasons)]
     remark = _why_no_preemption(pod, full_nodes, state) if full_nodes else ""
     return f"{change} ({remark})" if remark else change

@@ -45,6 +45,7 @@ from h9s.kubelet.images.next_images import NextEngineImages, NextImages, NextPro
 from h9s.kubelet.images.pinned import PinnedImages
 from h9s.kubelet.images.pins import ImagePins
 from h9s.kubelet.images.pulls import ImagePulls
+from h9s.kubelet.images.runnable import RunnableImages
 from h9s.kubelet.images.standby import StandbyImages
 from h9s.kubelet.images.store import ArchiveStore
 from h9s.kubelet.kernel import linux_mounts
@@ -290,17 +291,19 @@ class Howbelet:
             )
             self.loaded_images.on_replaced = self._image_gc.count_as_pulled
             images = PinnedImages(store.puller, self.loaded_images)
+            runnable = RunnableImages(context, images)
             self._standby_images: StandbyImages = StandbyImages(
-                context, images, make_room=self._image_gc.make_room
+                context, images, runnable, make_room=self._image_gc.make_room
             )
             self._image_pins = ImagePins(
                 context,
                 images,
+                runnable,
                 standby_entries=self._standby_images.entries,
                 was_pulled=self._image_gc.was_pulled,
                 pulled_for=pulls.pulled_for,
             )
-            self._next_images = NextEngineImages(context, images, self._image_pins, self._image_gc)
+            self._next_images = NextEngineImages(images, runnable, self._image_pins, self._image_gc)
 
     def _build_eviction(self, read_gauges: Callable[[], Reading] | None) -> None:
         self._evictions: EvictionManager | None = None

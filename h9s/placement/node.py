@@ -9,6 +9,7 @@ from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.api.cluster import releases
 from h9s.api.cluster.components import RUNTIME_READY
+from h9s.api.images import unfit_images
 from h9s.api.nodes import device_files
 from h9s.api.nodes.devices import GPU, UNLIMITED_GPU_SHARING
 from h9s.api.volumes import replication, storage
@@ -64,6 +65,8 @@ class ObservedNode:
     offer: replication.Offer = field(default_factory=replication.Offer)
     #: Its device files, or None if it does not list them.
     devices: frozenset[str] | None = None
+    #: The text of its list of images that lack its architecture, so that a change of the list is noticed.
+    unfit_images: str = ""
 
     @property
     def free(self) -> Resources:
@@ -142,6 +145,7 @@ def _observe(node: core_pb2.Node) -> ObservedNode:
         is_too_old=releases.is_too_old(node.status.node_info.kubelet_version),
         offer=replication.offer_of(node),
         devices=device_files.present_on(node),
+        unfit_images=node.metadata.annotations.get(unfit_images.ANNOTATION, ""),
         provisions_volumes=storage.LOCAL_PATH_DIRECTORY in node.metadata.annotations,
     )
 

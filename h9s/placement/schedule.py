@@ -135,14 +135,14 @@ class NodeChooser:
         #: How many nodes it has looked at, ever.
         self.work = 0
 
-    def pre_filter(self, pod: ObservedPod, volumes: CycleState | None = None) -> list[CycleState]:
-        """Begin to place a pod, and return the states of the plugins that apply to it. `volumes` is the state
-        of the plugin for volumes, which the caller keeps."""
+    def pre_filter(self, pod: ObservedPod, *kept: CycleState | None) -> list[CycleState]:
+        """Begin to place a pod, and return the states of the plugins that apply to it. `kept` are the states
+        of the plugins for volumes and images, which the caller keeps."""
         counts = self._cluster.counts
         counts.forget(only_if_many=True)
         affinity = pod_affinity.pre_filter(pod.info, counts)
         spread = topology_spread.pre_filter(pod.info, pod.requirements, counts)
-        return [state for state in (volumes, affinity, spread) if state is not None]
+        return [state for state in (*kept, affinity, spread) if state is not None]
 
     def suitable(self, requirements: PodRequirements) -> Collection[str]:
         """Return the nodes that pass the static filters."""

@@ -28,6 +28,7 @@ from h9s.api.volumes import external
 from h9s.api.workloads import pods
 from h9s.api.workloads.shutdowns import is_shutting_down
 from h9s.placement.cluster import Cluster, ObservedPod, observed_pod
+from h9s.placement.image_fit import ImageFit
 from h9s.placement.image_locality import PULL_COST, ImageLocality
 from h9s.placement.node import observed_node
 from h9s.placement.plugin import CycleState
@@ -125,6 +126,7 @@ class SchedulingState:
         self._claim_bindings: dict[Key, tuple[ClaimBinding, ...]] = {}
         self._storage = StorageCache()
         self._images = ImageLocality()
+        self._image_fit = ImageFit()
         #: Unschedulable pods for which it matters where other pods are.
         self._dependent: set[Key] = set()
         #: Whether the last round has left pods waiting, and has only tried pods that failed again. Retries
@@ -182,6 +184,7 @@ class SchedulingState:
         else:
             name, without_pods = new.metadata.name, observed_node(new)
             self._nodes[name] = new
+        self._image_fit.observe(name, new)
         if without_pods != self._cluster.empty_nodes.get(name):
             self._cluster.set_node(name, without_pods)
             self._retry_unschedulable()
@@ -257,7 +260,9 @@ class SchedulingState:
             del self._waiting[key]
             self._release_nominated(key)
             held_node = pending.nominated_node
-            states = self._chooser.pre_filter(pending.observed, volumes.pre_filter(key))
+            states = self._chooser.pre_filter(
+                pending.observed, self._image_fit.pre_filter(pending.pod), volumes.pre_filter(key)
+            )
             if external.waits_for_volume(pending.pod) and volumes.lacks_selected_node(key):
                 name = self._after_refused(pending, states)
             else:
@@ -345,7 +350,7 @@ class SchedulingState:
         key = key_of(pod)
         observed = observed_pod(pod)
         return observed, self._chooser.pre_filter(
-            observed, self._volume_binding({key: observed}).pre_filter(key)
+            observed, self._image_fit.pre_filter(pod), self._volume_binding({key: observed}).pre_filter(key)
         )
 
     # -- a pod's turn
@@ -450,7 +455,7 @@ class SchedulingState:
         pod = pending.observed
         # Pods with equal values here get the same explanation. Replicas share one `info`, which matters only
         # to plugins.
-        similarity = pod.requirements, id(pod.info) if states else None, pod.claims
+        similarity = pod.requirements, id(pod.info) if states else None, pod.claims, _images_of(pending.pod)
         why = explained[similarity] = explained.get(similarity) or self._chooser.explain(pod, states)
         pending.message = why.summary()
         self._unschedulable[key] = pending
@@ -548,11 +553,12 @@ class SchedulingState:
             self._waiting[key] = _PendingPod(pod, observed_pod(pod), next(self._sequence), nominated)
             return
         before = known.observed
+        has_other_images = _images_of(known.pod) != _images_of(pod)
         known.pod = pod
         known.observed = observed_pod(pod)
         # Any change of the pod makes a pending write of its status fail. So the pod is also tried again if
         # its status lacks the latest message.
-        if known.observed != before or not known.is_explained:
+        if known.observed != before or has_other_images or not known.is_explained:
             self._retry(key)
 
     def _retry(self, key: Key) -> None:
@@ -623,3 +629,7 @@ class SchedulingState:
                 self._storage.remove_pod(key, observed.claims)
             if frees:
                 self._retry_unschedulable()
+
+
+def _images_of(pod: core_pb2.Pod) -> tuple[str, ...]:
+    return tuple(each.image for each in (*pod.spec.init_containers, *pod.spec.containers))

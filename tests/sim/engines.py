@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import json
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 from h9s.kubelet.docker.image_store import DockerImageStore
 from h9s.kubelet.docker.images import Images
@@ -31,6 +33,10 @@ class Registry:
         self.version, self.state, self.needs_login = 1, "on", False
         #: Moves the tag after each pull.
         self.is_restless = False
+        #: The architectures of every version; None for all. With only one, an image has no index.
+        self.architectures: list[str] | None = None
+        #: The architecture that every image names for itself, right or wrong; "" for its real one.
+        self.label = ""
         #: The node of each request.
         self.asked: list[str] = []
 
@@ -88,6 +94,9 @@ class Engine:
         image = self.images.setdefault(key, {"Id": key, "RepoTags": [], "RepoDigests": [], "Size": SIZE})
         image.update(Version=version, RootFS={"Layers": [key]}, Created=f"{2000 + version}-01-01T00:00:00Z")
         if is_pulled:
+            offered = self.registry.architectures or [self.architecture]
+            real = self.architecture if self.architecture in offered else offered[0]
+            image["Architecture"] = self.registry.label or real
             image["RepoDigests"] = [f"{REPOSITORY}@{digest(version)}"]
         for each in self.images.values() if tag else ():
             each["RepoTags"] = [it for it in each["RepoTags"] if it != name] + [name] * (each is image)
@@ -104,8 +113,18 @@ class Engine:
         raise GoneError(name)
 
     @asynccontextmanager
-    async def stream(self, _method, _path, *, query, headers):
+    async def stream(self, _method, path, *, query=None, headers):
+        offered = self.registry.architectures or [self.architecture]
+        if path.startswith("/distribution/"):
+            await self.registry.version_of(self.node, "", has_login=bool(headers))
+            answer = {"Platforms": [{"os": "linux", "architecture": each} for each in offered]}
+            yield SimpleNamespace(read=AsyncMock(return_value=json.dumps(answer)))
+            return
         version = await self.registry.version_of(self.node, query["tag"], has_login=bool(headers))
+        if len(offered) > 1 and self.architecture not in offered:
+            raise RuntimeFailureError(
+                f"no matching manifest for linux/{self.architecture} in the manifest list"
+            )
 
         async def json_lines():
             yield {"status": "Pulling"}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import json
 from collections.abc import Callable
 
@@ -9,14 +10,23 @@ import pytest
 
 from cluster.sim.whole import nodes as sim_nodes
 from cluster.sim.whole.cluster import HOWBELET, SimCluster, simulate
+from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Event, Pod
 from h9s._pb.image_pins_pb2 import StandbyImageSet
-from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s._pb.stack_history_pb2 import UpdatePolicy
+from h9s.api.managed_fields.steps import Action, Step
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
 from h9s.api.workloads import pods
+from h9s.client.reporter import CollectingReporter
 from h9s.kubelet.howbelet import Howbelet
-from tests.sim.engines import IMAGE, Engine, Registry
+from h9s.stacks.members import Stack
+from h9s.stacks.updating.images import pull_images
+from h9s.stacks.updating.update import Update
+from tests.sim.engines import IMAGE, REPOSITORY, Engine, Registry
 from tests.sim.planning import NAMES, THREE, text, workload
 
+NEXT = f"{REPOSITORY}:next"
+RECREATE = "strategy: {type: Recreate}"
 LOGIN = json.dumps({"auths": {"r.example": {"username": "bob", "password": "hush"}}})
 
 
@@ -130,3 +140,28 @@ def app(replicas=1, *, in_stack=True, policy="IfNotPresent", **options):
     if in_stack:
         template.metadata.labels[STACK_LABEL] = "shop"
     return made
+
+
+def service(replicas=1, *, spec=RECREATE, **options):
+    made = app(replicas, spec=spec, **options)
+    for metadata in (made.metadata, made.spec.template.metadata):
+        metadata.labels.update({STACK_LABEL: "shop", SERVICE_LABEL: "app"})
+    return made
+
+
+def next_image(workload) -> None:
+    workload.spec.template.spec.containers[0].image = NEXT
+
+
+async def update_of(world: NodesWithEngines, change, kind=Deployment) -> Update:
+    before = await world.admin.get(kind, "app", "default")
+    after = copy.deepcopy(before)
+    change(after)
+    steps = [Step(Action.UPDATE, after, before=before)]
+    return Update(
+        Stack(name="shop", namespace="default"), [before], world.pods(), steps, UpdatePolicy(), "Deploy", ""
+    )
+
+
+async def pull(world: NodesWithEngines, update: Update, timeout: float = 0) -> set[str]:
+    return await pull_images(world.admin, update, CollectingReporter(), timeout=timeout)

@@ -11,10 +11,8 @@ from h9s._pb.apps_pb2 import DaemonSet, Deployment
 from h9s._pb.config_pb2 import ResourceQuota, Secret, ServiceAccount
 from h9s._pb.core_pb2 import Node
 from h9s._pb.image_pulls_pb2 import ImagePull
-from h9s._pb.stack_history_pb2 import UpdatePolicy
 from h9s.api import conditions
-from h9s.api.managed_fields.steps import Action, Step
-from h9s.api.stacks.stack_labels import NEW_IMAGE, ON_FAILURE, ROLLBACK, SERVICE_LABEL, STACK_LABEL
+from h9s.api.stacks.stack_labels import NEW_IMAGE, ON_FAILURE, ROLLBACK
 from h9s.api.stacks.updates import CHECK, IMAGES, UPDATE_FAILED, UPDATE_HELD
 from h9s.client import operations
 from h9s.client.reporter import CollectingReporter
@@ -23,29 +21,19 @@ from h9s.diagnosis import rollouts
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.stacks import service_state
 from h9s.errors import ForbiddenError, RefusedError
-from h9s.stacks.members import Stack
-from h9s.stacks.updating.images import pull_images
 from h9s.stacks.updating.placement import require_startable
 from h9s.stacks.updating.refusals import UpdateRefusedError
-from h9s.stacks.updating.update import Update
-from tests.sim.engines import REPOSITORY
-from tests.sim.image_clusters import LOGIN, NodesWithEngines, app
+from tests.sim.image_clusters import (
+    LOGIN,
+    NEXT,
+    NodesWithEngines,
+    next_image,
+    pull,
+    service,
+    update_of,
+)
 from tests.sim.image_clusters import play as play
 from tests.sim.planning import NAMES, make
-
-NEXT = f"{REPOSITORY}:next"
-RECREATE = "strategy: {type: Recreate}"
-
-
-def service(replicas=1, *, spec=RECREATE, **options):
-    made = app(replicas, spec=spec, **options)
-    for metadata in (made.metadata, made.spec.template.metadata):
-        metadata.labels.update({STACK_LABEL: "shop", SERVICE_LABEL: "app"})
-    return made
-
-
-def next_image(workload) -> None:
-    workload.spec.template.spec.containers[0].image = NEXT
 
 
 def uids(world: NodesWithEngines) -> set[str]:
@@ -59,20 +47,6 @@ def stored(world: NodesWithEngines) -> Deployment:
 
 def progressing(world: NodesWithEngines):
     return conditions.get(stored(world).status.conditions, "Progressing")
-
-
-async def update_of(world: NodesWithEngines, change, kind=Deployment) -> Update:
-    before = await world.admin.get(kind, "app", "default")
-    after = copy.deepcopy(before)
-    change(after)
-    steps = [Step(Action.UPDATE, after, before=before)]
-    return Update(
-        Stack(name="shop", namespace="default"), [before], world.pods(), steps, UpdatePolicy(), "Deploy", ""
-    )
-
-
-async def pull(world: NodesWithEngines, update: Update, timeout: float = 0) -> set[str]:
-    return await pull_images(world.admin, update, CollectingReporter(), timeout=timeout)
 
 
 def test_the_old_pod_runs_while_the_registry_is_down_and_the_rollout_goes_on_when_it_is_back(play):

@@ -81,6 +81,7 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/controllers/image_pins.py": "sim images",
     "h9s/controllers/image_pulls.py": "sim images",
     "h9s/controllers/replication": f"properties sim controllers soak-seeds {_VOLUMES}",
+    "h9s/controllers/unfit_images.py": "sim images",
     "h9s/controllers/volumes": (
         "properties sim controllers backups power-cut restore-faults volume-operations volume-moves"
     ),

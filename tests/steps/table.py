@@ -79,6 +79,7 @@ BASIC = (
             _spread(
                 "sim",
                 without="sim/test_plans_come_true.py sim/test_image_pins.py sim/test_maintenance.py"
+                " sim/test_architectures.py"
                 " sim/restores/test_interruptions.py sim/restores/test_upgrades.py sim/test_upgrades.py",
                 H9S_SIM_SEEDS="30",
             ),

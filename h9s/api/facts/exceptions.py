@@ -100,7 +100,9 @@ TYPE_NAMES = {
 
 #: What the apiserver records for h9s' own programs. JSON and YAML never have these fields, so that clients of
 #: Kubernetes find nothing that they do not know, and no difference from what they have applied.
-NOT_IN_MANIFESTS = _table(Condition="details", ContainerStateWaiting="volumePaths", Pod="createdWithNode")
+NOT_IN_MANIFESTS = _table(
+    Condition="details", ContainerStateWaiting="fault volumePaths", Pod="createdWithNode"
+)
 
 #: Maps whose entries are merged one by one, although Kubernetes treats them as one value.
 MERGED_MAPS = _table(Scheduling="nodeSelector")

@@ -17,6 +17,7 @@ from h9s._pb.apps_pb2 import DaemonSet, Deployment
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.core_pb2 import Pod, PodTemplateSpec
 from h9s._pb.image_pulls_pb2 import ImagePull, ImagePullReport
+from h9s.api.details import Fault
 from h9s.api.images import image_pins
 from h9s.api.images.image_pins import FAILED, PRESENT, PULLING
 from h9s.api.images.loaded_images import size_text
@@ -111,21 +112,35 @@ def report_of(pull: ImagePull, node: str) -> ImagePullReport:
     return next(found, ImagePullReport(node_name=node, state=PULLING))
 
 
+def wrong_platforms(pull: ImagePull) -> list[ImagePullReport]:
+    """Return the reports of the nodes whose architecture an image lacks, and whose place another node could
+    take. No node can take the place of one of a DaemonSet."""
+    if pull.spec.workload_kind == "DaemonSet":
+        return []
+    return [each for each in pull.status.reports if each.fault == Fault.WRONG_PLATFORM]
+
+
 def standing_of(pull: ImagePull) -> Standing:
     """Return how far the pull is.
 
     It has failed as soon as one node that will run the pods has. A standby node is waited for while it pulls,
-    but not after a failure: a fault of the second machine must not make updates impossible.
+    but not after a failure: a fault of the second machine must not make updates impossible. A node of the
+    wrong architecture is waited for too, until the controller has chosen another one, or has found none.
     """
     status = pull.status
     if not status.HasField("admitted"):
         return Standing(PENDING, "the nodes for the new pods are being chosen")
+    unfit = [each for each in wrong_platforms(pull) if each.node_name in status.nodes]
+    if status.lacks_node and unfit:
+        return Standing(FAILED, failure_text(unfit[0]))
     if status.lacks_node:
         return Standing(FAILED, "no node that is ready and schedulable suits the new pods and their volumes")
     for node in status.nodes:
         report = report_of(pull, node)
-        if report.state == FAILED:
+        if report.state == FAILED and report not in unfit:
             return Standing(FAILED, failure_text(report))
+    if unfit:
+        return Standing(PULLING, f"another node is being chosen, because {failure_text(unfit[0])}")
     reports = (report_of(pull, node) for node in (*status.nodes, *status.standby_nodes))
     pulling = [each for each in reports if each.state == PULLING]
     return Standing(PULLING, _progress_text(pull, pulling)) if pulling else Standing(PRESENT)

@@ -218,7 +218,7 @@ def _with_peer(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy |
     if peer.state == CURRENT and placement.would_wait_for_resync(observed):
         # The new copy could not catch up yet, and the volume would have one current copy for longer.
         return record
-    if _is_misplaced(observed, peer) or _is_overdue(observed, peer):
+    if _is_misplaced(observed, peer) or _is_overdue(observed, peer) or _is_unfit(observed, peer):
         return records.retired(record, peer.node_name, observed.now)
     return record
 
@@ -242,6 +242,15 @@ def _is_misplaced(observed: ObservedVolume, peer: VolumeCopy) -> bool:
     return any(
         copy_on(observed.record, name) is None and not placement.obstacle(observed, name) for name in wanted
     )
+
+
+def _is_unfit(observed: ObservedVolume, peer: VolumeCopy) -> bool:
+    """Return whether the pods' images lack the architecture of the peer's node, while the node that would get
+    a new copy could run the pods."""
+    if not placement.has_wrong_architecture(observed, peer.node_name):
+        return False
+    best = placement.best_node(observed)
+    return placement.suits_pods(observed, best) and not placement.has_wrong_architecture(observed, best)
 
 
 def _is_overdue(observed: ObservedVolume, peer: VolumeCopy) -> bool:

@@ -11,6 +11,7 @@ import copy
 from collections.abc import Sequence
 
 from h9s._pb.core_pb2 import Pod
+from h9s.api.images import unfit_images
 from h9s.api.objects import controller_of, key_of
 from h9s.api.volumes import replication
 from h9s.api.workloads import pods
@@ -66,7 +67,8 @@ def obstacle(observed: ObservedVolume, name: str) -> str:
     staying = _staying_pods(observed.neighbors, moving)
     node = observed_node(observed.nodes[name], map(held_by, staying))
     for pod in moving:
-        if why := _rejection(pod, node, staying):
+        image = unfit_images.unfit_on(observed.nodes[name], pod)
+        if why := unfit_images.explanation(image) if image else _rejection(pod, node, staying):
             return f"pod {pod.metadata.name} cannot run there ({why})"
         # All of them have to fit at once.
         node = node.with_pod(requirements_of(pod))

@@ -10,6 +10,7 @@ import zlib
 from ipaddress import IPv4Network
 
 from h9s._pb import core_pb2
+from h9s.api.images import unfit_images
 from h9s.api.nodes import device_files
 from h9s.api.volumes import replication
 from h9s.api.volumes.replication import CONNECTED, CURRENT, DEGRADED, ESTABLISHED
@@ -85,7 +86,7 @@ def would_wait_for_resync(observed: ObservedVolume) -> bool:
 
 
 def suits_pods(observed: ObservedVolume, name: str) -> bool:
-    """Return whether its pods' selectors, tolerations, devices and local volumes allow the node."""
+    """Return whether its pods' selectors, tolerations, devices, images and local volumes allow the node."""
     # If the pods use local volumes too, all of these must be on this node.
     if name not in observed.nodes or not observed.local_nodes <= {name}:
         return False
@@ -97,9 +98,16 @@ def suits_pods(observed: ObservedVolume, name: str) -> bool:
     return all(
         filters.matches_node_affinity(requirements_of(pod), node)
         and device_files.has_needed(observed.nodes[name], pod.metadata.annotations)
+        and not unfit_images.unfit_on(observed.nodes[name], pod)
         and (pod.spec.node_name == name or untolerated(pod.spec.tolerations, taints) is None)
         for pod in observed.pods
     )
+
+
+def has_wrong_architecture(observed: ObservedVolume, name: str) -> bool:
+    """Return whether an image of the group's pods is known to lack the node's architecture."""
+    pods = [pod for member in observed.group for pod in member.pods] or observed.future_pods
+    return name in observed.nodes and any(unfit_images.unfit_on(observed.nodes[name], pod) for pod in pods)
 
 
 def _nodes_of_group(observed: ObservedVolume) -> list[str]:
@@ -133,6 +141,7 @@ def best_node(observed: ObservedVolume) -> str:
         node = observed.nodes[name]
         return (
             wanted.index(name) if name in wanted else len(wanted),
+            has_wrong_architecture(observed, name),
             not all(filters.passes_static_filters(each, observed_node(node)) for each in needs),
             name in suspects,
             node.metadata.labels.get(ZONE_LABEL) == primary.metadata.labels.get(ZONE_LABEL),

@@ -14,6 +14,7 @@ from dataclasses import replace
 
 from h9s._pb import core_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api.images import unfit_images
 from h9s.api.objects import controller_of
 from h9s.api.volumes import host_folders, one_copy_moves, replication, snapshots, storage
 from h9s.api.workloads import pods
@@ -119,6 +120,8 @@ def _obstacle(state: RestoreState, pod: core_pb2.Pod, node: core_pb2.Node, claim
     for check in filters.STATIC_FILTERS:
         if reasons := check(requirements_of(pod), observed_node(node)):
             return reasons[0].detail
+    if image := unfit_images.unfit_on(node, pod):
+        return unfit_images.explanation(image)
     for name in sorted(state.volumes.keys() & set(storage.claim_names(pod)) - claims):
         terms = volume_matching.node_affinity_terms(state.volumes[name])
         if terms is not None and not matches_any(terms, node.metadata.name, node.metadata.labels):

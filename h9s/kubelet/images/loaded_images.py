@@ -18,6 +18,7 @@ from weakref import WeakValueDictionary
 
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.images_pb2 import LoadedImage, LoadedImageReport, PlatformImage
+from h9s.api.details import Fault
 from h9s.api.images import loaded_images
 from h9s.api.images.image_pins import LOADED_LABEL
 from h9s.api.images.loaded_images import FAILED, FETCHING, KEPT, LOADED, LOADING
@@ -147,7 +148,8 @@ class LoadedImages:
             # KEPT means that the node has the archive, but cannot run the image.
             if report is not None and report.state in (KEPT, FAILED):
                 message = f"the loaded image {name} is not on this node: {report.message}"
-                raise ImagePullError("ErrImagePull", message)
+                fault = "" if self._own_id(image) else Fault.WRONG_PLATFORM
+                raise ImagePullError("ErrImagePull", message, fault)
             await news.wait()
         return None
 

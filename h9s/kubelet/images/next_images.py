@@ -9,12 +9,10 @@ from h9s._pb.core_pb2 import Container, Pod
 from h9s.api.details import Fault
 from h9s.api.images.image_checks import Question
 from h9s.api.images.image_pins import NEVER
-from h9s.api.workloads import pods
-from h9s.kubelet.context import NodeContext
 from h9s.kubelet.images.garbage_collection import ImageGarbageCollector
 from h9s.kubelet.images.pinned import PinnedImages
 from h9s.kubelet.images.pins import ImagePins
-from h9s.kubelet.images.platforms import can_run
+from h9s.kubelet.images.runnable import RunnableImages
 from h9s.kubelet.runtime.configs import Login
 from h9s.kubelet.runtime.interface import Image, ImagePullError, Runtime
 
@@ -63,15 +61,19 @@ class NextEngineImages:
     """The `NextImages` of a container engine."""
 
     def __init__(
-        self, context: NodeContext, images: PinnedImages, pins: ImagePins, collector: ImageGarbageCollector
+        self,
+        images: PinnedImages,
+        runnable: RunnableImages,
+        pins: ImagePins,
+        collector: ImageGarbageCollector,
     ) -> None:
-        self._desired = context.desired
+        self._runnable = runnable
         self._images, self._puller = images, images.puller
         self._pins, self._collector = pins, collector
 
     async def get(self, pod: Pod, container: Container, logins: Sequence[Login]) -> Image:
         image = await self._pins.get_ahead(pod, container, logins)
-        await self._require_runnable(container.image, [image.platform])
+        await self._runnable.require(container.image, image, logins)
         if not await self._collector.has_room_to_start():
             message = f"image {container.image} cannot be started: the disk of the node's images is full"
             raise ImagePullError("ErrImagePull", message, Fault.NO_ROOM)
@@ -81,29 +83,12 @@ class NextEngineImages:
         name = question.image
         found = await self._images.loaded(name) or await self._puller.find(name)
         if found is not None:
-            await self._require_runnable(name, [found.platform])
+            await self._runnable.require(name, found, logins)
         elif question.pull_policy == NEVER:
             message = f"image {name} is not on this machine, and imagePullPolicy is Never"
             raise ImagePullError("ErrImageNeverPull", message)
         elif platforms := await self._puller.platforms_in_registry(name, logins):
-            await self._require_runnable(name, platforms)
+            await self._runnable.require_any(name, platforms)
 
     def progress(self, image: str) -> tuple[int, int]:
         return self._puller.progress(image)
-
-    async def _require_runnable(self, image: str, platforms: Sequence[str]) -> None:
-        """Raise ImagePullError unless this node can run an image for one of these platforms."""
-        own = self._images.platform
-        if any(can_run(own, each) for each in platforms):
-            return
-        # An emulator may be hidden from this process. A pod that is ready with such an image proves it.
-        if not set(platforms).isdisjoint(await self._platforms_of_ready_pods()):
-            return
-        message = f"image {image} is built for {', '.join(platforms)}, and the node is {own}"
-        raise ImagePullError("ErrImagePull", message, Fault.WRONG_PLATFORM)
-
-    async def _platforms_of_ready_pods(self) -> set[str]:
-        ready = [pod for pod in map(self._desired.get, self._desired.uids()) if pod and pods.is_ready(pod)]
-        ids = {each.image_id for pod in ready for each in pod.status.container_statuses if each.image_id}
-        found = [await self._puller.find(each) for each in sorted(ids)]
-        return {each.platform for each in found if each is not None}

@@ -24,6 +24,7 @@ from weakref import WeakValueDictionary
 from h9s._pb.core_pb2 import Container, Pod
 from h9s._pb.image_pins_pb2 import ImagePin, PinnedImage
 from h9s._pb.image_pulls_pb2 import PulledImage
+from h9s.api.details import Fault
 from h9s.api.images import image_pins
 from h9s.api.images.image_pins import ALWAYS, NEVER, covers, entry_of
 from h9s.api.objects import Key, eventual_controller_of
@@ -36,6 +37,7 @@ from h9s.concurrency.time_limit import is_set_within, time_limit
 from h9s.errors import H9sError
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.images.pinned import PinnedImages, digest_of
+from h9s.kubelet.images.runnable import PROOF_SECONDS, RunnableImages
 from h9s.kubelet.runtime.configs import Login
 from h9s.kubelet.runtime.interface import Image, ImagePullError, RuntimeFailureError
 from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod
@@ -75,6 +77,7 @@ class ImagePins:
         self,
         context: NodeContext,
         images: PinnedImages,
+        runnable: RunnableImages,
         *,
         standby_entries: Callable[[Key], Sequence[PinnedImage]],
         was_pulled: Callable[[str], bool],
@@ -85,7 +88,7 @@ class ImagePins:
         self._context, self._client = context, context.client
         self._images, self._puller = images, images.puller
         self._standby_entries, self._was_pulled = standby_entries, was_pulled
-        self._pulled_for = pulled_for
+        self._runnable, self._pulled_for = runnable, pulled_for
         self._states: dict[str, _PodState] = {}
         self._revisions = WeakValueDictionary[tuple[Key, str], _Revision]()
         #: By the pod's uid and the container's name: the runs whose image may be missing in their pin.
@@ -98,7 +101,21 @@ class ImagePins:
         self, pod: Pod, container: Container, logins: Sequence[Login], last: ObservedContainer | None
     ) -> Image:
         """Return the image for a start of the container. `last` is the container's previous run. Raises
-        RuntimeFailureError."""
+        RuntimeFailureError, also if the image lacks the node's architecture."""
+        image = await self._choose(pod, container, logins, last)
+        if not _has_worked(image, last):
+            try:
+                await self._runnable.require(container.image, image, logins)
+            except ImagePullError as error:
+                if error.fault == Fault.WRONG_PLATFORM:
+                    raise
+                # A start must not depend on a registry that is down. The next one asks again.
+                logger.info("cannot tell whether this node can run %s: %s", container.image, error.message)
+        return image
+
+    async def _choose(
+        self, pod: Pod, container: Container, logins: Sequence[Login], last: ObservedContainer | None
+    ) -> Image:
         name, policy, state = container.image, container.image_pull_policy, self._state(pod)
         # An ephemeral container is in no pin, so its image name alone decides.
         if container not in image_pins.containers(pod):
@@ -414,6 +431,13 @@ class ImagePins:
                 "whose image the next pod gets; `howbectl rollout restart` gives all pods one image"
             )
             self._context.recorder.record(pod, "Warning", "ImageDiffers", message)
+
+
+def _has_worked(image: Image, last: ObservedContainer | None) -> bool:
+    """Return whether the container's previous run shows that the node can run the image."""
+    if last is None or last.image_id != image.id or last.started_at is None:
+        return False
+    return last.finished_at is None or last.finished_at - last.started_at >= PROOF_SECONDS
 
 
 def _current(tagged: Image | None, ran: Image | None, since: float) -> Image | None:

@@ -19,6 +19,7 @@ from h9s.errors import H9sError, InvalidError, RefusedError
 from h9s.kubelet.containers.pull_credentials import logins_of
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.images.pinned import PinnedImages
+from h9s.kubelet.images.runnable import RunnableImages
 from h9s.kubelet.runtime.configs import Login
 
 logger = logging.getLogger(__name__)
@@ -60,12 +61,18 @@ class StandbyImages:
     kept."""
 
     def __init__(
-        self, context: NodeContext, images: PinnedImages, *, make_room: Callable[[int], Awaitable[bool]]
+        self,
+        context: NodeContext,
+        images: PinnedImages,
+        runnable: RunnableImages,
+        *,
+        make_room: Callable[[int], Awaitable[bool]],
     ) -> None:
         """Create the object. `make_room` returns whether the disk has room for the given number of further
         bytes."""
         self._context, self._client, self._clock = context, context.client, context.clock
         self._images, self._make_room = images, make_room
+        self._runnable = runnable
         self._name = context.settings.node_name
         self._changed = asyncio.Event()
         self._watches = ObjectWatches(
@@ -123,6 +130,9 @@ class StandbyImages:
                 found = found or await self._images.find(each.image)
                 if found is None and each.image.any_build:
                     found = await self._images.puller.find(each.image.image)
+                if found is not None and not self._runnable.is_known_to_run(found):
+                    # A closer look may need the pull secrets, so it is left to the pull.
+                    found = None
                 entry.image_id = found.id if found else ""
                 entry.checked_at = now
                 if found:
@@ -155,13 +165,15 @@ class StandbyImages:
                 if not wanted.image.loaded and not await self._make_room(wanted.image.size_bytes):
                     raise Details(Fault.NO_ROOM).attach_to(RefusedError(image_pins.NO_ROOM))
                 image = await self._images.provide(wanted.image, await self._logins(wanted))
+            if not self._runnable.is_known_to_run(image):
+                await self._runnable.require(wanted.image.image, image, await self._logins(wanted))
         except H9sError as error:
             if not entry.problem:
                 message = f"{wanted.image.image} is not ready for a failover: {error.message}"
                 self._context.recorder.record(self._context.node, "Warning", "StandbyImageMissing", message)
-            # The first message is kept, unless the disk lacks or lacked room. The text of a failed pull
-            # differs each time, in a port for example, and each change would cause a write of the status.
-            if not entry.problem or Fault.NO_ROOM in (entry.fault, error.fault):
+            # The first message of each fault is kept. The text of a failed pull differs each time, in a port
+            # for example, and each change would cause a write of the status.
+            if not entry.problem or error.fault != entry.fault:
                 entry.problem, entry.fault = error.message[:500], error.fault
             entry.failures += 1
             entry.retry_at = self._clock.monotonic() + self._context.settings.worker.pull.delay(

@@ -247,6 +247,7 @@ class ActionExecutor:
             failed_at, reason, message = self._context.clock.wall(), error.waiting_reason, error.message
             text = f"{reason}: {message}" if error.event_reason == "Failed" else message
             volume_paths = error.paths if isinstance(error, stack_volume_mounts.NeedsClaimError) else ()
+            fault = error.fault
             self._recorder.record(
                 pod,
                 # Waiting for the claim is a planned step.
@@ -263,6 +264,7 @@ class ActionExecutor:
                 reason=reason,
                 message=message,
                 volume_paths=volume_paths,
+                fault=fault,
                 spec_hash=spec_hash(container),
             )
         started_at = self._context.clock.wall()

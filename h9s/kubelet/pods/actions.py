@@ -102,6 +102,8 @@ class Waiting:
     message: str = ""
     #: The VOLUMEs of the image, if the container waits until its pod has a claim for them.
     volume_paths: tuple[str, ...] = ()
+    #: The code of the failure, if it has one.
+    fault: str = ""
 
 
 @dataclass(frozen=True)

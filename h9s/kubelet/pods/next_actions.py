@@ -506,5 +506,6 @@ def _failure_waiting(failure: Failure) -> Waiting:
     """Return what the status says after a failed start. As in Kubernetes, ErrImagePull becomes
     ImagePullBackOff when it repeats."""
     if failure.reason == "ErrImagePull" and failure.count > 1:
-        return Waiting("ImagePullBackOff", f"back-off after {failure.count} attempts: {failure.message}")
-    return Waiting(failure.reason, failure.message, failure.volume_paths)
+        message = f"back-off after {failure.count} attempts: {failure.message}"
+        return Waiting("ImagePullBackOff", message, fault=failure.fault)
+    return Waiting(failure.reason, failure.message, failure.volume_paths, failure.fault)

@@ -76,6 +76,8 @@ class Failure:
     spec_hash: str = ""
     #: The VOLUMEs of the image, if the container cannot start until its pod has a claim for them.
     volume_paths: tuple[str, ...] = ()
+    #: The code of the failure, if it has one.
+    fault: str = ""
 
 
 @dataclass(frozen=True)
@@ -271,12 +273,13 @@ def after_failure(
     message: str,
     spec_hash: str,
     volume_paths: tuple[str, ...] = (),
+    fault: str = "",
 ) -> PodSyncState:
     """Return the sync state after the container could not be started."""
     known = sync_state.of(name)
     before = known.failure
     count = before.count + 1 if before is not None and before.spec_hash == spec_hash else 1
-    failure = Failure(reason, message, count, now + policy.delay(count), spec_hash, volume_paths)
+    failure = Failure(reason, message, count, now + policy.delay(count), spec_hash, volume_paths, fault)
     return sync_state.with_container(name, replace(known, failure=failure))
 
 

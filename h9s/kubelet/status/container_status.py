@@ -115,7 +115,7 @@ class StatusSource:
 
 def _waiting(why: Waiting) -> core_pb2.ContainerStateWaiting:
     return core_pb2.ContainerStateWaiting(
-        reason=why.reason, message=why.message, volume_paths=why.volume_paths
+        reason=why.reason, message=why.message, volume_paths=why.volume_paths, fault=why.fault
     )
 
 

@@ -9,12 +9,13 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from h9s._pb.config_pb2 import ServiceAccount
-from h9s._pb.core_pb2 import Container, Pod
+from h9s._pb.core_pb2 import Container, Node, Pod
 from h9s._pb.image_pulls_pb2 import ImagePull
 from h9s.api.details import Fault
 from h9s.api.images import image_pins, image_pulls
 from h9s.api.images.image_checks import Answer, Question
 from h9s.api.images.image_pins import FAILED, PRESENT, PULLING
+from h9s.api.images.loaded_images import platform_of
 from h9s.api.stacks.stack_labels import IMAGE_ID_PATH
 from h9s.api.stacks.stack_names import BUILT_PREFIX
 from h9s.api.stacks.stopped_services import is_stopped
@@ -218,6 +219,9 @@ async def check_images(client: Client, update: Update, reporter: Reporter) -> No
             reporter.warn(f"{unchecked}: the pods that run do not have the new pull secrets")
             return None
         cause = f"node {pod.spec.node_name} reports: {answer.problem}"
+        if answer.fault == Fault.WRONG_PLATFORM and await _has_several_platforms(client):
+            reporter.warn(f"service {service}: it can only run on a node of another architecture: {cause}")
+            return None
         return UpdateRefusedError(update.stack, IMAGES, cause, service=service)
 
     refusals = await gather_bounded(
@@ -228,6 +232,14 @@ async def check_images(client: Client, update: Update, reporter: Reporter) -> No
     for refusal in refusals:
         if refusal is not None:
             raise refusal
+
+
+async def _has_several_platforms(client: Client) -> bool:
+    """Return whether the user sees nodes of more than one platform."""
+    try:
+        return len(set(map(platform_of, (await client.list(Node)).items))) > 1
+    except ForbiddenError:
+        return False
 
 
 def _with_new_image(workload: image_pulls.Workload, running: Sequence[Pod]) -> list[Container]:

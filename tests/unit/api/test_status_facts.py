@@ -111,6 +111,7 @@ def test_manifests_show_none_of_these_fields():
     without = to_dict(web)
     web.status.conditions[0].details.containers.append(WEB)
     waiting.volume_paths.append("/data")
+    waiting.fault = "WrongPlatform"
     assert to_dict(web) == without
 
 

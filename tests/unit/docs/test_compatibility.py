@@ -88,7 +88,11 @@ def test_the_contract_has_no_field_of_its_own_but_in_conditions():
     }
     assert own & shown == set()
     # These are for h9s' own programs, and no client of Kubernetes sees them.
-    assert own - shown == {"ContainerStateWaiting.volumePaths", "Pod.createdWithNode"}
+    assert own - shown == {
+        "ContainerStateWaiting.fault",
+        "ContainerStateWaiting.volumePaths",
+        "Pod.createdWithNode",
+    }
 
 
 def test_all_kinds_are_listed_and_every_field_has_its_result():
