@@ -102,6 +102,7 @@ nav:
   - Storage:
       - storage/volumes.md
       - storage/replicated-volumes.md
+      - storage/pools.md
       - storage/copy-files.md
       - storage/snapshots.md
       - storage/move-a-volume.md

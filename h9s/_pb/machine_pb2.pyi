@@ -45,6 +45,26 @@ class MachineConfiguration(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class PoolsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NODE_NAME_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     EXTERNAL_ADDRESS_FIELD_NUMBER: _builtins.int
@@ -77,6 +97,7 @@ class MachineConfiguration(_message.Message):
     LOG_DIR_FIELD_NUMBER: _builtins.int
     DEVICES_FIELD_NUMBER: _builtins.int
     SHARED_DEVICES_FIELD_NUMBER: _builtins.int
+    POOLS_FIELD_NUMBER: _builtins.int
     GPUS_FIELD_NUMBER: _builtins.int
     IMAGE_GC_HIGH_THRESHOLD_FIELD_NUMBER: _builtins.int
     IMAGE_GC_LOW_THRESHOLD_FIELD_NUMBER: _builtins.int
@@ -217,6 +238,10 @@ class MachineConfiguration(_message.Message):
         but the services of stacks share GPUs without a limit.
         """
 
+    @_builtins.property
+    def pools(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Folders on further disks for volumes, by the names with which claims choose them, such as data: /mnt/data."""
+
     def __init__(
         self,
         *,
@@ -252,6 +277,7 @@ class MachineConfiguration(_message.Message):
         log_dir: _builtins.str | None = ...,
         devices: _abc.Iterable[_builtins.str] | None = ...,
         shared_devices: _abc.Iterable[_builtins.str] | None = ...,
+        pools: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         gpus: _builtins.bool | None = ...,
         image_gc_high_threshold: _builtins.int | None = ...,
         image_gc_low_threshold: _builtins.int | None = ...,
@@ -267,7 +293,7 @@ class MachineConfiguration(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_address_command", b"_address_command", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_cluster_defaults", b"_cluster_defaults", "_default_storage", b"_default_storage", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_max_header_size", b"_max_header_size", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "address_command", b"address_command", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "cluster_defaults", b"cluster_defaults", "default_storage", b"default_storage", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "max_header_size", b"max_header_size", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "state_snapshots", b"state_snapshots", "system_reserved", b"system_reserved", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_address_command", b"_address_command", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_cluster_defaults", b"_cluster_defaults", "_default_storage", b"_default_storage", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_max_header_size", b"_max_header_size", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "address_command", b"address_command", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "cluster_defaults", b"cluster_defaults", "default_storage", b"default_storage", "devices", b"devices", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "ingress_classes", b"ingress_classes", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "max_header_size", b"max_header_size", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "shared_devices", b"shared_devices", "state_metrics", b"state_metrics", "state_snapshots", b"state_snapshots", "system_reserved", b"system_reserved", "token_file", b"token_file", "trusted_proxies", b"trusted_proxies", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_address_command", b"_address_command", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_cluster_defaults", b"_cluster_defaults", "_default_storage", b"_default_storage", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_max_header_size", b"_max_header_size", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "address_command", b"address_command", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "cluster_defaults", b"cluster_defaults", "default_storage", b"default_storage", "devices", b"devices", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "ingress_classes", b"ingress_classes", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "max_header_size", b"max_header_size", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "pools", b"pools", "runtime", b"runtime", "shared_devices", b"shared_devices", "state_metrics", b"state_metrics", "state_snapshots", b"state_snapshots", "system_reserved", b"system_reserved", "token_file", b"token_file", "trusted_proxies", b"trusted_proxies", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__access_log: _TypeAlias = _typing.Literal["access_log"]  # noqa: Y015
     _WhichOneofArgType__access_log: _TypeAlias = _typing.Literal["_access_log", b"_access_log"]  # noqa: Y015

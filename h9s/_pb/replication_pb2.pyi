@@ -68,6 +68,7 @@ class ReplicatedVolumeSpec(_message.Message):
     RESYNC_BYTES_PER_SECOND_FIELD_NUMBER: _builtins.int
     RELEASED_FIELD_NUMBER: _builtins.int
     PROMOTE_AFTER_SECONDS_FIELD_NUMBER: _builtins.int
+    POOL_FIELD_NUMBER: _builtins.int
     claim_namespace: _builtins.str
     claim_name: _builtins.str
     storage_class_name: _builtins.str
@@ -87,6 +88,8 @@ class ReplicatedVolumeSpec(_message.Message):
     """The data is not wanted any more: the copies are removed, and then this object."""
     promote_after_seconds: _builtins.int
     """How long a current copy waits for the other one after a blackout, before it goes on alone. 0: until a person decides."""
+    pool: _builtins.str
+    """The pool in which each node keeps its copy. Empty for the default pool. It cannot be changed."""
     @_builtins.property
     def mount_options(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -104,10 +107,11 @@ class ReplicatedVolumeSpec(_message.Message):
         resync_bytes_per_second: _builtins.int = ...,
         released: _builtins.bool = ...,
         promote_after_seconds: _builtins.int = ...,
+        pool: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_grow", b"auto_grow", "claim_name", b"claim_name", "claim_namespace", b"claim_namespace", "group", b"group", "mount_options", b"mount_options", "node_name", b"node_name", "port", b"port", "promote_after_seconds", b"promote_after_seconds", "released", b"released", "resync_bytes_per_second", b"resync_bytes_per_second", "size_bytes", b"size_bytes", "storage_class_name", b"storage_class_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_grow", b"auto_grow", "claim_name", b"claim_name", "claim_namespace", b"claim_namespace", "group", b"group", "mount_options", b"mount_options", "node_name", b"node_name", "pool", b"pool", "port", b"port", "promote_after_seconds", b"promote_after_seconds", "released", b"released", "resync_bytes_per_second", b"resync_bytes_per_second", "size_bytes", b"size_bytes", "storage_class_name", b"storage_class_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

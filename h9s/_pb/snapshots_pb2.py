@@ -26,7 +26,7 @@ from h9s._pb import meta_pb2 as h9s_dot_v1_dot_meta__pb2
 from h9s._pb import volumes_pb2 as h9s_dot_v1_dot_volumes__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16h9s/v1/snapshots.proto\x12\x06h9s.v1\x1a\x11h9s/v1/meta.proto\x1a\x14h9s/v1/volumes.proto\"\x8b\x01\n\rClaimSnapshot\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12\'\n\x04spec\x18\x02 \x01(\x0b\x32\x19.h9s.v1.ClaimSnapshotSpec\x12+\n\x06status\x18\x03 \x01(\x0b\x32\x1b.h9s.v1.ClaimSnapshotStatus\":\n\x11\x43laimSnapshotSpec\x12\x12\n\nclaim_name\x18\x01 \x01(\t\x12\x11\n\tnode_name\x18\x02 \x01(\t\"\xbb\x03\n\x13\x43laimSnapshotStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x13\n\x0bvolume_name\x18\x03 \x01(\t\x12\x11\n\tnode_name\x18\x04 \x01(\t\x12\x35\n\nclaim_spec\x18\x05 \x01(\x0b\x32!.h9s.v1.PersistentVolumeClaimSpec\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\x12\x0e\n\x06sha256\x18\x07 \x01(\t\x12\x1b\n\x13\x66rozen_milliseconds\x18\x08 \x01(\x03\x12\x42\n\x0c\x63laim_labels\x18\t \x03(\x0b\x32,.h9s.v1.ClaimSnapshotStatus.ClaimLabelsEntry\x12\r\n\x05\x66iles\x18\n \x01(\x03\x12\x18\n\x10replicated_bytes\x18\x0b \x01(\x03\x12\x11\n\tauto_grow\x18\x0c \x01(\x08\x12\x1a\n\x12storage_class_name\x18\r \x01(\t\x12\x14\n\x0c\x63opy_failure\x18\x0e \x01(\t\x1a\x32\n\x10\x43laimLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x88\x01\n\x0c\x43laimRestore\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12&\n\x04spec\x18\x02 \x01(\x0b\x32\x18.h9s.v1.ClaimRestoreSpec\x12*\n\x06status\x18\x03 \x01(\x0b\x32\x1a.h9s.v1.ClaimRestoreStatus\"\x80\x02\n\x10\x43laimRestoreSpec\x12\x15\n\rsnapshot_name\x18\x01 \x01(\t\x12\x19\n\x11source_claim_name\x18\x02 \x01(\t\x12\x12\n\nclaim_name\x18\x03 \x01(\t\x12\x13\n\x0b\x63reate_only\x18\x04 \x01(\x08\x12\x11\n\tnode_name\x18\x05 \x01(\t\x12\x0c\n\x04move\x18\x06 \x01(\x08\x12\x1a\n\x12storage_class_name\x18\x07 \x01(\t\x12\x1a\n\x12\x62\x61\x63kup_restore_uid\x18\x08 \x01(\t\x12\x0c\n\x04mode\x18\t \x01(\t\x12\x11\n\thide_from\x18\n \x03(\t\x12\x17\n\x0fwithout_backups\x18\x0b \x01(\x08\"\x85\x02\n\x12\x43laimRestoreStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x11\n\tnode_name\x18\x03 \x01(\t\x12\x13\n\x0bvolume_name\x18\x04 \x01(\t\x12\x14\n\x0csnapshot_uid\x18\x05 \x01(\t\x12\x11\n\tclaim_uid\x18\x06 \x01(\t\x12\r\n\x05inode\x18\x07 \x01(\t\x12\x17\n\x0fold_volume_name\x18\x08 \x01(\t\x12\x15\n\rold_node_name\x18\t \x01(\t\x12\x18\n\x10replicated_bytes\x18\n \x01(\x03\x12%\n\x06\x62\x61\x63kup\x18\x0b \x01(\x0b\x32\x15.h9s.v1.BackedUpClaim\"\xa0\x01\n\rBackedUpClaim\x12,\n\x05\x63laim\x18\x01 \x01(\x0b\x32\x1d.h9s.v1.PersistentVolumeClaim\x12\x14\n\x0cneeded_bytes\x18\x02 \x01(\x03\x12\x16\n\x0ereclaim_policy\x18\x03 \x01(\t\x12\x10\n\x08may_stop\x18\x04 \x01(\x08\x12\x0f\n\x07stopped\x18\x05 \x01(\x08\x12\x10\n\x08may_bind\x18\x06 \x01(\x08\"7\n\x14\x46\x65tchSnapshotRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"%\n\x15\x46\x65tchSnapshotResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32[\n\tSnapshots\x12N\n\rFetchSnapshot\x12\x1c.h9s.v1.FetchSnapshotRequest\x1a\x1d.h9s.v1.FetchSnapshotResponse0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16h9s/v1/snapshots.proto\x12\x06h9s.v1\x1a\x11h9s/v1/meta.proto\x1a\x14h9s/v1/volumes.proto\"\x8b\x01\n\rClaimSnapshot\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12\'\n\x04spec\x18\x02 \x01(\x0b\x32\x19.h9s.v1.ClaimSnapshotSpec\x12+\n\x06status\x18\x03 \x01(\x0b\x32\x1b.h9s.v1.ClaimSnapshotStatus\":\n\x11\x43laimSnapshotSpec\x12\x12\n\nclaim_name\x18\x01 \x01(\t\x12\x11\n\tnode_name\x18\x02 \x01(\t\"\xc9\x03\n\x13\x43laimSnapshotStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x13\n\x0bvolume_name\x18\x03 \x01(\t\x12\x11\n\tnode_name\x18\x04 \x01(\t\x12\x35\n\nclaim_spec\x18\x05 \x01(\x0b\x32!.h9s.v1.PersistentVolumeClaimSpec\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\x12\x0e\n\x06sha256\x18\x07 \x01(\t\x12\x1b\n\x13\x66rozen_milliseconds\x18\x08 \x01(\x03\x12\x42\n\x0c\x63laim_labels\x18\t \x03(\x0b\x32,.h9s.v1.ClaimSnapshotStatus.ClaimLabelsEntry\x12\r\n\x05\x66iles\x18\n \x01(\x03\x12\x18\n\x10replicated_bytes\x18\x0b \x01(\x03\x12\x11\n\tauto_grow\x18\x0c \x01(\x08\x12\x1a\n\x12storage_class_name\x18\r \x01(\t\x12\x14\n\x0c\x63opy_failure\x18\x0e \x01(\t\x12\x0c\n\x04pool\x18\x0f \x01(\t\x1a\x32\n\x10\x43laimLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x88\x01\n\x0c\x43laimRestore\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12&\n\x04spec\x18\x02 \x01(\x0b\x32\x18.h9s.v1.ClaimRestoreSpec\x12*\n\x06status\x18\x03 \x01(\x0b\x32\x1a.h9s.v1.ClaimRestoreStatus\"\x8e\x02\n\x10\x43laimRestoreSpec\x12\x15\n\rsnapshot_name\x18\x01 \x01(\t\x12\x19\n\x11source_claim_name\x18\x02 \x01(\t\x12\x12\n\nclaim_name\x18\x03 \x01(\t\x12\x13\n\x0b\x63reate_only\x18\x04 \x01(\x08\x12\x11\n\tnode_name\x18\x05 \x01(\t\x12\x0c\n\x04move\x18\x06 \x01(\x08\x12\x1a\n\x12storage_class_name\x18\x07 \x01(\t\x12\x1a\n\x12\x62\x61\x63kup_restore_uid\x18\x08 \x01(\t\x12\x0c\n\x04mode\x18\t \x01(\t\x12\x11\n\thide_from\x18\n \x03(\t\x12\x17\n\x0fwithout_backups\x18\x0b \x01(\x08\x12\x0c\n\x04pool\x18\x0c \x01(\t\"\x93\x02\n\x12\x43laimRestoreStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x11\n\tnode_name\x18\x03 \x01(\t\x12\x13\n\x0bvolume_name\x18\x04 \x01(\t\x12\x14\n\x0csnapshot_uid\x18\x05 \x01(\t\x12\x11\n\tclaim_uid\x18\x06 \x01(\t\x12\r\n\x05inode\x18\x07 \x01(\t\x12\x17\n\x0fold_volume_name\x18\x08 \x01(\t\x12\x15\n\rold_node_name\x18\t \x01(\t\x12\x18\n\x10replicated_bytes\x18\n \x01(\x03\x12%\n\x06\x62\x61\x63kup\x18\x0b \x01(\x0b\x32\x15.h9s.v1.BackedUpClaim\x12\x0c\n\x04pool\x18\x0c \x01(\t\"\xa0\x01\n\rBackedUpClaim\x12,\n\x05\x63laim\x18\x01 \x01(\x0b\x32\x1d.h9s.v1.PersistentVolumeClaim\x12\x14\n\x0cneeded_bytes\x18\x02 \x01(\x03\x12\x16\n\x0ereclaim_policy\x18\x03 \x01(\t\x12\x10\n\x08may_stop\x18\x04 \x01(\x08\x12\x0f\n\x07stopped\x18\x05 \x01(\x08\x12\x10\n\x08may_bind\x18\x06 \x01(\x08\"7\n\x14\x46\x65tchSnapshotRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"%\n\x15\x46\x65tchSnapshotResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32[\n\tSnapshots\x12N\n\rFetchSnapshot\x12\x1c.h9s.v1.FetchSnapshotRequest\x1a\x1d.h9s.v1.FetchSnapshotResponse0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,21 +40,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CLAIMSNAPSHOTSPEC']._serialized_start=217
   _globals['_CLAIMSNAPSHOTSPEC']._serialized_end=275
   _globals['_CLAIMSNAPSHOTSTATUS']._serialized_start=278
-  _globals['_CLAIMSNAPSHOTSTATUS']._serialized_end=721
-  _globals['_CLAIMSNAPSHOTSTATUS_CLAIMLABELSENTRY']._serialized_start=671
-  _globals['_CLAIMSNAPSHOTSTATUS_CLAIMLABELSENTRY']._serialized_end=721
-  _globals['_CLAIMRESTORE']._serialized_start=724
-  _globals['_CLAIMRESTORE']._serialized_end=860
-  _globals['_CLAIMRESTORESPEC']._serialized_start=863
-  _globals['_CLAIMRESTORESPEC']._serialized_end=1119
-  _globals['_CLAIMRESTORESTATUS']._serialized_start=1122
-  _globals['_CLAIMRESTORESTATUS']._serialized_end=1383
-  _globals['_BACKEDUPCLAIM']._serialized_start=1386
-  _globals['_BACKEDUPCLAIM']._serialized_end=1546
-  _globals['_FETCHSNAPSHOTREQUEST']._serialized_start=1548
-  _globals['_FETCHSNAPSHOTREQUEST']._serialized_end=1603
-  _globals['_FETCHSNAPSHOTRESPONSE']._serialized_start=1605
-  _globals['_FETCHSNAPSHOTRESPONSE']._serialized_end=1642
-  _globals['_SNAPSHOTS']._serialized_start=1644
-  _globals['_SNAPSHOTS']._serialized_end=1735
+  _globals['_CLAIMSNAPSHOTSTATUS']._serialized_end=735
+  _globals['_CLAIMSNAPSHOTSTATUS_CLAIMLABELSENTRY']._serialized_start=685
+  _globals['_CLAIMSNAPSHOTSTATUS_CLAIMLABELSENTRY']._serialized_end=735
+  _globals['_CLAIMRESTORE']._serialized_start=738
+  _globals['_CLAIMRESTORE']._serialized_end=874
+  _globals['_CLAIMRESTORESPEC']._serialized_start=877
+  _globals['_CLAIMRESTORESPEC']._serialized_end=1147
+  _globals['_CLAIMRESTORESTATUS']._serialized_start=1150
+  _globals['_CLAIMRESTORESTATUS']._serialized_end=1425
+  _globals['_BACKEDUPCLAIM']._serialized_start=1428
+  _globals['_BACKEDUPCLAIM']._serialized_end=1588
+  _globals['_FETCHSNAPSHOTREQUEST']._serialized_start=1590
+  _globals['_FETCHSNAPSHOTREQUEST']._serialized_end=1645
+  _globals['_FETCHSNAPSHOTRESPONSE']._serialized_start=1647
+  _globals['_FETCHSNAPSHOTRESPONSE']._serialized_end=1684
+  _globals['_SNAPSHOTS']._serialized_start=1686
+  _globals['_SNAPSHOTS']._serialized_end=1777
 # @@protoc_insertion_point(module_scope)

@@ -113,6 +113,7 @@ class ClaimSnapshotStatus(_message.Message):
     AUTO_GROW_FIELD_NUMBER: _builtins.int
     STORAGE_CLASS_NAME_FIELD_NUMBER: _builtins.int
     COPY_FAILURE_FIELD_NUMBER: _builtins.int
+    POOL_FIELD_NUMBER: _builtins.int
     phase: _builtins.str
     """Empty at first; then Taking, Copying (to spec.node_name), and Ready or Failed."""
     message: _builtins.str
@@ -135,6 +136,8 @@ class ClaimSnapshotStatus(_message.Message):
     """The volume's class, if a move has made it another than that of claim_spec."""
     copy_failure: _builtins.str
     """For a member of a SnapshotGroup that is ready: why it has not reached spec.node_name."""
+    pool: _builtins.str
+    """The volume's pool. Empty for the default pool."""
     @_builtins.property
     def claim_spec(self) -> _volumes_pb2.PersistentVolumeClaimSpec:
         """What a new claim is made from."""
@@ -160,10 +163,11 @@ class ClaimSnapshotStatus(_message.Message):
         auto_grow: _builtins.bool = ...,
         storage_class_name: _builtins.str = ...,
         copy_failure: _builtins.str = ...,
+        pool: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["claim_spec", b"claim_spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_grow", b"auto_grow", "claim_labels", b"claim_labels", "claim_spec", b"claim_spec", "copy_failure", b"copy_failure", "files", b"files", "frozen_milliseconds", b"frozen_milliseconds", "message", b"message", "node_name", b"node_name", "phase", b"phase", "replicated_bytes", b"replicated_bytes", "sha256", b"sha256", "size_bytes", b"size_bytes", "storage_class_name", b"storage_class_name", "volume_name", b"volume_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_grow", b"auto_grow", "claim_labels", b"claim_labels", "claim_spec", b"claim_spec", "copy_failure", b"copy_failure", "files", b"files", "frozen_milliseconds", b"frozen_milliseconds", "message", b"message", "node_name", b"node_name", "phase", b"phase", "pool", b"pool", "replicated_bytes", b"replicated_bytes", "sha256", b"sha256", "size_bytes", b"size_bytes", "storage_class_name", b"storage_class_name", "volume_name", b"volume_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -216,6 +220,7 @@ class ClaimRestoreSpec(_message.Message):
     MODE_FIELD_NUMBER: _builtins.int
     HIDE_FROM_FIELD_NUMBER: _builtins.int
     WITHOUT_BACKUPS_FIELD_NUMBER: _builtins.int
+    POOL_FIELD_NUMBER: _builtins.int
     snapshot_name: _builtins.str
     """The source: exactly one of these two, unless it is a move."""
     source_claim_name: _builtins.str
@@ -226,7 +231,7 @@ class ClaimRestoreSpec(_message.Message):
     node_name: _builtins.str
     """Where the claim's volume is to be. Default: where it is, or a node that has the snapshot."""
     move: _builtins.bool
-    """The claim keeps its content, and gets it on node_name, or in a volume of storage_class_name."""
+    """The claim keeps its content, and gets it on node_name, in a volume of storage_class_name, or in another pool."""
     storage_class_name: _builtins.str
     backup_restore_uid: _builtins.str
     """The source is a backup: the uid of the BackupRestore that has made this object and its status.backup."""
@@ -235,6 +240,8 @@ class ClaimRestoreSpec(_message.Message):
     It is empty in objects that an earlier version has stored.
     """
     without_backups: _builtins.bool
+    pool: _builtins.str
+    """For a move or a backup: the pool of the new volume, or "default"."""
     @_builtins.property
     def hide_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """For a move of a host folder: the stacks that mount a folder above it, and may be left with its old files.
@@ -255,10 +262,11 @@ class ClaimRestoreSpec(_message.Message):
         mode: _builtins.str = ...,
         hide_from: _abc.Iterable[_builtins.str] | None = ...,
         without_backups: _builtins.bool = ...,
+        pool: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_restore_uid", b"backup_restore_uid", "claim_name", b"claim_name", "create_only", b"create_only", "hide_from", b"hide_from", "mode", b"mode", "move", b"move", "node_name", b"node_name", "snapshot_name", b"snapshot_name", "source_claim_name", b"source_claim_name", "storage_class_name", b"storage_class_name", "without_backups", b"without_backups"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_restore_uid", b"backup_restore_uid", "claim_name", b"claim_name", "create_only", b"create_only", "hide_from", b"hide_from", "mode", b"mode", "move", b"move", "node_name", b"node_name", "pool", b"pool", "snapshot_name", b"snapshot_name", "source_claim_name", b"source_claim_name", "storage_class_name", b"storage_class_name", "without_backups", b"without_backups"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -279,6 +287,7 @@ class ClaimRestoreStatus(_message.Message):
     OLD_NODE_NAME_FIELD_NUMBER: _builtins.int
     REPLICATED_BYTES_FIELD_NUMBER: _builtins.int
     BACKUP_FIELD_NUMBER: _builtins.int
+    POOL_FIELD_NUMBER: _builtins.int
     phase: _builtins.str
     """Empty at first; then Unpacking, Replacing (the content of a volume) or Binding (a new volume), and Succeeded or Failed.
     Moves and replicated volumes also have Measuring, Preparing, Stopping, Reading and Switching.
@@ -298,6 +307,8 @@ class ClaimRestoreStatus(_message.Message):
     old_node_name: _builtins.str
     replicated_bytes: _builtins.int
     """The size of the new volume, if it is replicated."""
+    pool: _builtins.str
+    """The pool of the volume that gets the content. Empty for the default pool."""
     @_builtins.property
     def backup(self) -> Global___BackedUpClaim: ...
     def __init__(
@@ -314,10 +325,11 @@ class ClaimRestoreStatus(_message.Message):
         old_node_name: _builtins.str = ...,
         replicated_bytes: _builtins.int = ...,
         backup: Global___BackedUpClaim | None = ...,
+        pool: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "claim_uid", b"claim_uid", "inode", b"inode", "message", b"message", "node_name", b"node_name", "old_node_name", b"old_node_name", "old_volume_name", b"old_volume_name", "phase", b"phase", "replicated_bytes", b"replicated_bytes", "snapshot_uid", b"snapshot_uid", "volume_name", b"volume_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "claim_uid", b"claim_uid", "inode", b"inode", "message", b"message", "node_name", b"node_name", "old_node_name", b"old_node_name", "old_volume_name", b"old_volume_name", "phase", b"phase", "pool", b"pool", "replicated_bytes", b"replicated_bytes", "snapshot_uid", b"snapshot_uid", "volume_name", b"volume_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

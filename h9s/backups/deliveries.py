@@ -30,7 +30,7 @@ from h9s.api.backups.restore_steps import CREATE, FILL, REPLACE_DATA
 from h9s.api.images.loaded_images import size_text
 from h9s.api.objects import controller_of
 from h9s.api.patch.undo import new_from_old
-from h9s.api.volumes import host_folders, replication, storage
+from h9s.api.volumes import host_folders, pools, replication, storage
 from h9s.backups.inventory import Group, node_problem
 from h9s.backups.present import Present
 from h9s.backups.state import SavedState
@@ -168,7 +168,9 @@ class Placement:
     def _obstacles(self, group: Group, deliveries: Sequence[Delivery]) -> dict[str, str]:
         """Return for each candidate node why it cannot take the group, or "" if it can."""
         obstacles = {
-            name: self._obstacle(node, group) or self._rival_on(name, deliveries)
+            name: self._obstacle(node, group)
+            or self._rival_on(name, deliveries)
+            or _pool_problem(node, deliveries)
             for name, node in self._present.nodes.items()
         }
         # A node that the user has named is the only choice. The exception is a restore of the whole cluster,
@@ -197,8 +199,10 @@ class Placement:
             other_classes = [
                 it for it in claim_restores if self._class_on(name, it) != it.spec.storage_class_name
             ]
+            other_pools = [it for it in claim_restores if self._pool_on(name, it) != it.spec.pool]
             return (
                 name not in in_use,  # The node has the group's volumes or pods now.
+                len(other_pools),  # It has the pools of the claims.
                 len(other_classes),  # It can give the claims their classes.
                 name != home,  # It is the old node, or stands for it.
                 load[name],  # It has got the data of few other nodes.
@@ -304,12 +308,18 @@ class Placement:
             self.steps.append(restore_steps.step(FILL, text))
             return
         spec, wanted = claim_restore.spec, claim_restore.spec.storage_class_name
+        wanted_pool = spec.pool
         if not spec.node_name:
             spec.node_name, spec.storage_class_name = node, self._class_on(node, claim_restore)
+            spec.pool = self._pool_on(node, claim_restore)
         namespace = claim_restore.metadata.namespace
         text = f"claim {namespace}/{spec.claim_name}: {size} on {node}, class {spec.storage_class_name}"
         if wanted != spec.storage_class_name:
             text += f", because {node} cannot give it class {wanted!r}"
+        if wanted_pool:
+            text += (
+                f", pool {spec.pool}" if spec.pool else f", default pool, as {node} has no pool {wanted_pool}"
+            )
         if spec.create_only:
             self.steps.append(restore_steps.step(CREATE, f"create {text}"))
             return
@@ -324,6 +334,12 @@ class Placement:
                 uid=delivery.claim_uid,
             )
         )
+
+    def _pool_on(self, node: str, claim_restore: ClaimRestore) -> str:
+        """Return the pool of a claim's new volume on this node: the one that is asked for, or else the
+        default pool."""
+        wanted = claim_restore.spec.pool
+        return wanted if wanted in pools.of_node(self._present.nodes.get(node, Node())) else ""
 
     def _class_on(self, node: str, claim_restore: ClaimRestore) -> str:
         """Return the class of a claim's new volume on this node: the one that is asked for, or else the
@@ -340,6 +356,13 @@ class Placement:
             if is_possible or self._spec.storage_class_name:
                 return name
         return storage.LOCAL_PATH_CLASS
+
+
+def _pool_problem(node: Node, deliveries: Sequence[Delivery]) -> str:
+    """Return why the node cannot use a pool that it has, and that one of the deliveries is for, or ""."""
+    own = pools.of_node(node)
+    wanted = {each.claim_restore.spec.pool for each in deliveries if each.claim_restore}
+    return next(filter(None, (pools.problem(own, name) for name in sorted(wanted & own.keys()))), "")
 
 
 def _keys_of(group: Group) -> list[tuple[str, str]]:

@@ -7,6 +7,7 @@ from h9s._pb.meta_pb2 import Condition
 from h9s.api.cluster import components, releases
 from h9s.api.network.path_probe import POD_NETWORK_READY
 from h9s.api.network.paths import PATHS_IMPAIRED
+from h9s.api.volumes import pools
 from h9s.diagnosis.hangs import of_hangs
 from h9s.diagnosis.maintenance import planned_absence
 from h9s.diagnosis.network_paths import of_impaired_paths, of_lost_paths
@@ -40,6 +41,11 @@ FAULTS = {
         "Too many processes",
         "it is running too many processes",
         "stop the program that creates them on {}",
+    ),
+    (pools.CONDITION, "True"): (
+        "Pool problem",
+        "",
+        "mount the pool's disk on {0}, or free up space on it: `h9s doctor` on {0} says more",
     ),
     (PATHS_IMPAIRED, "True"): ("Bad network", "", ""),
     (components.SERVICE_PROXY_READY, "False"): ("Proxy fails", "", ""),

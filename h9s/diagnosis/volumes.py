@@ -16,7 +16,15 @@ from h9s.api.backups import backups, restore_steps
 from h9s.api.details import Details, Fault
 from h9s.api.nodes.heartbeats import GIVE_UP_SECONDS, is_machine_up, lost_for_good_time
 from h9s.api.objects import controller_of
-from h9s.api.volumes import blackouts, external, replication, replication_records, snapshot_groups, storage
+from h9s.api.volumes import (
+    blackouts,
+    external,
+    pools,
+    replication,
+    replication_records,
+    snapshot_groups,
+    storage,
+)
 from h9s.api.volumes.last_copies import ready_names
 from h9s.diagnosis import messages
 from h9s.diagnosis.full_volumes import with_fullness
@@ -77,8 +85,25 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
             )
         return with_fullness(verdict, claim, snapshot)
     if claim.status.phase == "Bound":
-        return Verdict("ok", "Bound")
+        volume = snapshot.get(PersistentVolume, "", claim.spec.volume_name)
+        return (volume and _of_pool(volume, snapshot)) or Verdict("ok", "Bound")
     return _of_pending_claim(claim, snapshot)
+
+
+def _of_pool(volume: PersistentVolume, snapshot: Snapshot) -> Verdict | None:
+    """Return a verdict if a local volume is in a pool that its node cannot use, or that is full."""
+    pool, name = pools.of_volume(volume), volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
+    node = snapshot.get(Node, "", name) if pool and storage.is_local_path(volume) else None
+    if node is None:
+        return None
+    own = pools.of_node(node)
+    if why := pools.problem(own, pool):
+        step = f"mount the pool's disk on {name}" if pool in own else f"give {name} the pool {pool} again"
+        return Verdict("error", "Unavailable", f"its volume is on {name}, and {why}", step)
+    if why := pools.obstacle(own, pool):
+        step = "free up space in the pool, or move the volume with `howbectl volume move --pool`"
+        return Verdict("warning", "Pool full", f"its volume is on {name}, and {why}", step)
+    return None
 
 
 def _of_pending_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
@@ -94,6 +119,8 @@ def _of_pending_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdi
     is_class_unseen = class_name and not storage_class
     if is_class_unseen and (is_reported_missing or snapshot.sees(Query(StorageClass))):
         return Verdict("error", "Pending", f"the StorageClass “{class_name}” does not exist", step, evidence)
+    if storage_class is not None and (wrong := _of_unknown_pool(claim, storage_class, snapshot)):
+        return wrong
     if events:
         waits_for_pod = events[0].reason == "WaitForFirstConsumer"
     else:
@@ -109,6 +136,22 @@ def _of_pending_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdi
     if snapshot.is_recent(claim.metadata.creation_timestamp, _BINDING_SECONDS):
         return Verdict("busy", "Pending", message)
     return Verdict("warning", "Pending", message or "it has no volume yet", step, evidence)
+
+
+def _of_unknown_pool(
+    claim: PersistentVolumeClaim, storage_class: StorageClass, snapshot: Snapshot
+) -> Verdict | None:
+    """Return a verdict if a pending claim asks for a pool that no node has."""
+    is_built_in = external.is_built_in(storage_class.provisioner)
+    pool = pools.for_claim(claim, storage_class)
+    if not (is_built_in and pool and snapshot.sees(Query(Node))):
+        return None
+    if not (cause := pools.unknown(snapshot.find(Node), pool)):
+        return None
+    place = f"the class {storage_class.metadata.name}"
+    if pools.POOL in claim.metadata.annotations:
+        place = f"x-h9s-pool of its Compose file, or its annotation {pools.POOL}"
+    return Verdict("error", "Pending", cause, f"correct the name in {place}, or give a machine that pool")
 
 
 def _requests_more(claim: PersistentVolumeClaim) -> bool:
@@ -192,6 +235,8 @@ def of_volume(volume: PersistentVolume, snapshot: Snapshot) -> Verdict:
     if phase == "Released" and external.is_deleted_by_provisioner(volume):
         provisioner = volume.metadata.annotations[storage.PROVISIONED_BY]
         return Verdict("idle", phase, f"its claim is gone, and the provisioner {provisioner} is to delete it")
+    if by_pool := _of_pool(volume, snapshot):
+        return by_pool
     if phase == "Released":
         return Verdict("idle", phase, "its claim is gone, and its data is kept")
     if phase == "Failed":

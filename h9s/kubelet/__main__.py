@@ -52,7 +52,6 @@ from h9s.kubelet.server.server import MetricsServer, PodsServer, serve, stop
 from h9s.kubelet.settings.howbelet import HowbeletSettings
 from h9s.kubelet.stats.link_files import remove_all_links
 from h9s.kubelet.stats.reports import NodeReports
-from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 from h9s.kubelet.volume_snapshots.transfer import SnapshotsServer
 from h9s.kubelet.volumes.nfs import NfsMounts
 from h9s.kubelet.volumes.volume_manager import VolumeManager
@@ -242,12 +241,11 @@ async def _start_server(
         image_id=howbelet.image_id,
         saved_logs=howbelet.saved_logs,
     )
-    store = VolumeSnapshotStore(Path(settings.local_path_directory))
     others = (
         BackupJobsServer(howbelet.storage, is_secure=is_secure),
         ImagesServer(images.store, on_upload=images.uploaded, is_secure=is_secure),
         SavedLogsServer(howbelet.saved_logs, is_secure=is_secure),
-        SnapshotsServer(client, store, node_name=settings.node_name, is_secure=is_secure),
+        SnapshotsServer(client, howbelet.storage.stores, node_name=settings.node_name, is_secure=is_secure),
     )
     return await serve(
         pods,

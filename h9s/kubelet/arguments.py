@@ -18,6 +18,7 @@ from h9s.api.stacks.stack_labels import SERVER_LABEL
 from h9s.client.daemons.configuration import default_data_dir
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
+from h9s.kubelet.kernel.pool_disks import directory_in
 from h9s.kubelet.nodes.join import config_path
 from h9s.kubelet.nodes.labels_and_taints import parse_node_labels, parse_node_taints
 from h9s.kubelet.runtime_choice import RUNTIMES
@@ -33,6 +34,7 @@ from h9s.kubelet.settings.eviction import (
 )
 from h9s.kubelet.settings.howbelet import HowbeletSettings, WorkerSettings
 from h9s.kubelet.settings.images import ImageGcPolicy, image_gc_policy
+from h9s.kubelet.settings.pools import parse_pools
 from h9s.network.source_address import source_towards
 from h9s.syntax.addresses import is_ip
 
@@ -99,6 +101,12 @@ class Arguments:
         multiple=True,
         metavar="NAME=PODS",
         help="How many pods may share each GPU (gpu=4), or each device of a --device; may be repeated.",
+    )
+    pool: tuple[str, ...] = _option(
+        multiple=True,
+        metavar="NAME=FOLDER",
+        help="Keep the volumes that choose the pool NAME in this folder, such as data=/mnt/data; may be "
+        "repeated.",
     )
     gpus: bool = _option(
         "--gpus/--no-gpus",
@@ -301,6 +309,7 @@ class Arguments:
             resync_seconds=self.resync_seconds,
             dns_timeout_seconds=self.dns_patience,
             local_path_directory=str(self.data_dir.absolute() / "local-path"),
+            pools={name: directory_in(path, self.node_name) for name, path in parse_pools(self.pool).items()},
             log_dir=self.effective_log_dir(),
             shutdown_grace_seconds=self.shutdown_grace_period,
             shutdown_grace_critical_seconds=self.shutdown_grace_period_critical_pods,

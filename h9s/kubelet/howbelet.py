@@ -49,6 +49,7 @@ from h9s.kubelet.images.runnable import RunnableImages
 from h9s.kubelet.images.standby import StandbyImages
 from h9s.kubelet.images.store import ArchiveStore
 from h9s.kubelet.kernel import linux_mounts
+from h9s.kubelet.kernel.pool_disks import PoolDisks
 from h9s.kubelet.network.cluster_network import ClusterNetworkWatch
 from h9s.kubelet.network.network_file import NETWORK_FILE, NetworkFile
 from h9s.kubelet.network.network_syncer import NetworkSyncer
@@ -58,6 +59,7 @@ from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.nodes.engine_watch import EngineWatch
 from h9s.kubelet.nodes.foreign_watch import ForeignWatch
 from h9s.kubelet.nodes.node_status import NodeStatusManager, allocatable
+from h9s.kubelet.nodes.pool_watch import PoolWatch
 from h9s.kubelet.pod_workers.endpoint_withdrawal import ApiEndpointWithdrawals
 from h9s.kubelet.pod_workers.run_options_generator import RunOptionsGenerator
 from h9s.kubelet.pod_workers.worker_context import WorkerContext
@@ -83,7 +85,7 @@ from h9s.kubelet.volume_snapshots.captures import Captures
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.jobs import Jobs
 from h9s.kubelet.volume_snapshots.manager import VolumeSnapshotManager
-from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+from h9s.kubelet.volume_snapshots.stores import PoolStores
 from h9s.kubelet.volumes.local_path import LocalPathProvisioner
 from h9s.kubelet.volumes.nfs import NfsMounts
 from h9s.kubelet.volumes.tokens import ServiceAccountTokens
@@ -141,6 +143,7 @@ class Howbelet:
             on_change=self._on_pod_change,
             has_known_status=self._has_known_status,
         )
+        self._pool_disks = PoolDisks(settings.pools, data_dir)
         self.context = NodeContext(client, runtime, clock, data_dir, settings, self._recorder, self.desired)
         # Saved logs have a thread of their own, since a user's search must not delay a checkpoint.
         self._log_disk = disk or ThreadPoolExecutor(1, thread_name_prefix="saved logs")
@@ -220,6 +223,8 @@ class Howbelet:
         self._node.reporters.append(self._probe.conditions)
 
     def _build_replication(self) -> None:
+        self._pools = PoolWatch(self._settings.pools, self.context.data_dir, self._node.refresh)
+        self._node.reporters.append(self._pools.conditions)
         self._volume_users = users = VolumeUsers(self.context, self._workers)
         host = ReplicationHost(self.context, kill=users.kill, on_offer=self._node.refresh)
         self._replication = ReplicationManager(self.context, host, users)
@@ -228,6 +233,7 @@ class Howbelet:
             host.paths = PathWatch(nodes, self._meter, clock=self._clock, on_change=wake).paths
         self._node.annotations = lambda: {
             replication.NODE_OFFER: host.offer.annotation(),
+            **self._pools.annotations,
             **(self._foreign.annotations if self._foreign is not None else {}),
         }
 
@@ -243,7 +249,9 @@ class Howbelet:
         )
         nfs = NfsMounts(data_dir / linux_mounts.NFS_FOLDER, on_change=on_change)
         may_mount = self._settings.mounts and linux_mounts.may_mount()
-        self._volumes = VolumeManager(data_dir, may_mount=may_mount, nfs=nfs, replicated=self._replication)
+        self._volumes = VolumeManager(
+            data_dir, may_mount=may_mount, nfs=nfs, replicated=self._replication, pools=self._pool_disks
+        )
         self._sockets = DockerSockets(self.context, self._volumes)
         self._run_options = RunOptionsGenerator(
             self._objects,
@@ -329,21 +337,23 @@ class Howbelet:
         self.captures: Captures | None = None
         self.storage: NodeStorage | None = None
         if directory := self._settings.local_path_directory:
-            self._local_paths = LocalPathProvisioner(client, node_name=node_name, root=Path(directory))
-            store = VolumeSnapshotStore(Path(directory))
+            self._local_paths = LocalPathProvisioner(
+                client, node_name=node_name, root=Path(directory), pools=self._pool_disks
+            )
+            stores = PoolStores(Path(directory), self._pool_disks)
             self.captures = Captures(
-                self.context, store, self.claim_users, self._replication, is_gone=self._local_paths.is_gone
+                self.context, stores, self.claim_users, self._replication, is_gone=self._local_paths.is_gone
             )
             if self._evictions is not None:
                 self._evictions.reclaim_copies = self._reclaim_copies
             jobs = Jobs(
-                self.context, store, self.claim_users, self._objects, self._replication, self.captures
+                self.context, stores, self.claim_users, self._objects, self._replication, self.captures
             )
             self.storage = NodeStorage(
-                self.context, store, self.captures, self._volumes, self.loaded_images, jobs
+                self.context, stores, self.captures, self._volumes, self.loaded_images, jobs
             )
             self._snapshots = VolumeSnapshotManager(
-                self.context, store, jobs, self.claim_users, self.captures
+                self.context, stores, jobs, self.claim_users, self.captures
             )
 
     async def _reclaim_copies(self) -> bool:
@@ -406,8 +416,10 @@ class Howbelet:
             logger.warning("%s", info.warning)
             self._recorder.record(self.context.node, "Warning", "RuntimeSettings", info.warning)
         self._engine.ping_problem = info.problem
+        await self._pools.prepare()
         await self._replication.prepare()
         async with asyncio.TaskGroup() as group:
+            group.create_task(self._pools.run(), name="pools")
             group.create_task(self._replication.run(), name="replicated volumes")
             group.create_task(self._objects.run(), name="objects that pods refer to")
             group.create_task(self._tokens.run(), name="tokens")

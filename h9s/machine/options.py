@@ -12,6 +12,7 @@ from h9s.ingress.acme.settings import acme_options
 from h9s.ingress.settings import class_option, request_options
 from h9s.kubelet.settings.eviction import ENFORCEMENTS
 from h9s.kubelet.settings.images import SCOPES
+from h9s.kubelet.settings.pools import parse_pools
 from h9s.machine_parts.settings import POD_NETWORKS, RUNTIMES
 from h9s.programs.command_line import combined
 
@@ -67,6 +68,13 @@ shared_options = combined(
         metavar="NAME=PODS",
         help="How many pods may share each GPU (gpu=4), or each device of a --device. Repeatable.  [default: "
         "one, but stacks share GPUs without a limit]",
+    ),
+    click.option(
+        "--pool",
+        "pools",
+        multiple=True,
+        metavar="NAME=FOLDER",
+        help="Offer a folder on another disk for volumes, such as data=/mnt/data. Repeatable.",
     ),
     click.option("--gpus/--no-gpus", default=None, help="Whether pods can use NVIDIA GPUs.  [default: yes]"),
     click.option(
@@ -170,6 +178,8 @@ def configuration_of(options: dict[str, Any]) -> machine_pb2.MachineConfiguratio
                 if not key or not equals:
                     raise click.UsageError(f"--node-label: {label!r} is not of the form KEY=VALUE")
                 configuration.node_labels[key] = text
+        elif name == "pools":
+            configuration.pools.update({pool: str(folder) for pool, folder in parse_pools(value).items()})
         elif _is_path(name, value):
             # Once saved, a relative path would be resolved against the folder of the configuration file.
             setattr(configuration, name, str(Path(value).expanduser().absolute()))

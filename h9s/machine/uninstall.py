@@ -37,9 +37,11 @@ from h9s.errors import (
     TimeoutExpiredError,
     UsageError,
 )
+from h9s.files import presence
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.pause_image import IMAGE as PAUSE_IMAGE
 from h9s.kubelet.docker.slices import remove_drop_ins
+from h9s.kubelet.kernel import pool_disks
 from h9s.kubelet.kernel.cgroups import remove_pods_cgroup
 from h9s.kubelet.kernel.linux_mounts import unmount_nfs
 from h9s.kubelet.runtime.interface import RuntimeFailureError
@@ -160,15 +162,20 @@ class Uninstallation:
         data = self._layout.data(HOWBELET)
         kept = {each.parent for each in volume_copies.read_notes(self._layout)} if keep_copies else set()
         # List each kept folder under both of its paths, since the data directory may be a symlink.
-        keep = {self._layout.kubeconfig, *kept, *(data / each.relative_to(data.resolve()) for each in kept)}
+        own = [each for each in kept if each.is_relative_to(data.resolve())]
+        keep = {self._layout.kubeconfig, *kept, *(data / each.relative_to(data.resolve()) for each in own)}
+        unmount_nfs(data)
+        volume_copies.require_unmounted(self._layout)
+        # The pools go before the note that lists them.
+        for directory, name in pool_disks.noted_directories(data).items():
+            with self._progress.step(f"pool {name}") as step:
+                step.result = _empty_pool(directory, keep=kept)
         with self._progress.step("files") as step:
-            unmount_nfs(data)
-            volume_copies.require_unmounted(self._layout)
             for folder in (self._layout.state, self._layout.etc, self._layout.run):
                 if folder.exists():
                     _remove(folder, keep=keep)
             self._installation.remove()
-            step.result = "removed" + "".join(f", except {each}" for each in kept)
+            step.result = "removed" + "".join(f", except {each}" for each in own)
             if self._layout.kubeconfig.exists():
                 step.result += f", except {self._layout.kubeconfig}, which may have keys of other clusters"
 
@@ -275,6 +282,19 @@ def _refuse_last(obstacles: list[volume_copies.Obstacle], outcome: str) -> None:
             f"this machine may have the last up-to-date copy of these volumes; {outcome}{lines}\n`h9s "
             "uninstall --keep-copies` leaves them on the disk, and `--allow-last-copy` deletes them"
         )
+
+
+def _empty_pool(directory: Path, *, keep: Collection[Path]) -> str:
+    """Remove the directory of h9s in a pool, but not the paths `keep`. Return what was done."""
+    try:
+        if not presence.is_dir(directory):
+            return f"NOT removed, because {directory} is not there: if its disk has it, delete it yourself"
+        _remove(directory.resolve(), keep=keep)
+    except OSError as error:
+        # A disk that has failed must not keep h9s on the machine.
+        return f"NOT removed, so delete {directory} yourself: {error}"
+    kept = [each for each in keep if each.is_relative_to(directory.resolve())]
+    return f"removed {directory}" + "".join(f", except {each}" for each in kept)
 
 
 def _remove(folder: Path, *, keep: Collection[Path]) -> None:

@@ -289,6 +289,7 @@ def _howbelet_options(machine: MachineSpec) -> tuple[str, ...]:
         *(("--log-dir", settings.log_dir) if settings.log_dir else ()),
         *(f"--device={device}" for device in settings.devices),
         *(f"--share-device={share}" for share in settings.shared_devices),
+        *(f"--pool={name}={folder}" for name, folder in sorted(settings.pools.items())),
         *(() if settings.gpus else ("--no-gpus",)),
         # Machines with `names` share a host, where both copies of a replicated volume would be on one disk.
         *(() if machine.names else ("--replicated-volumes",)),

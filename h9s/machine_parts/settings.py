@@ -23,6 +23,7 @@ from h9s.kubelet.nodes.labels_and_taints import parse_node_labels, parse_node_ta
 from h9s.kubelet.settings import images as image_settings
 from h9s.kubelet.settings.devices import parse_devices, parse_shares
 from h9s.kubelet.settings.eviction import eviction_policy
+from h9s.kubelet.settings.pools import parse_pools
 from h9s.machine_parts.layout import DEFAULT_BASE_PORT, Ports
 from h9s.syntax.addresses import is_ip
 
@@ -71,6 +72,8 @@ class MachineSettings:
     node_taints: tuple[str, ...] = ()
     devices: tuple[str, ...] = ()
     shared_devices: tuple[str, ...] = ()
+    #: The folders of the pools, by their names.
+    pools: Mapping[str, str] = field(default_factory=dict)
     gpus: bool = True
     #: Those of `IMAGE_GC_FIELDS` that are set.
     image_gc: Mapping[str, int | str] = field(default_factory=dict)
@@ -165,6 +168,7 @@ def _settings(message: machine_pb2.MachineConfiguration, *, folder: Path) -> Mac
         node_taints=tuple(message.node_taints),
         devices=tuple(message.devices),
         shared_devices=tuple(message.shared_devices),
+        pools=dict(message.pools),
         gpus=message.gpus if message.HasField("gpus") else default.gpus,
         image_gc=_image_gc(message),
         eviction=_eviction(message),
@@ -268,6 +272,7 @@ def _problems(message: machine_pb2.MachineConfiguration) -> Iterator[str]:
         parse_node_labels(f"{key}={value}" for key, value in sorted(message.node_labels.items()))
         parse_node_taints(message.node_taints)
         parse_devices(message.devices)
+        parse_pools(f"{name}={folder}" for name, folder in sorted(message.pools.items()))
     except UsageError as error:
         yield error.message
     if message.HasField("base_port") and not 1024 <= message.base_port <= 65_000:

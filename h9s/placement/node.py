@@ -12,7 +12,8 @@ from h9s.api.cluster.components import RUNTIME_READY
 from h9s.api.images import unfit_images
 from h9s.api.nodes import device_files
 from h9s.api.nodes.devices import GPU, UNLIMITED_GPU_SHARING
-from h9s.api.volumes import replication, storage
+from h9s.api.volumes import pools, replication, storage
+from h9s.api.volumes.pools import Pools
 from h9s.api.workloads.pods import Resources
 from h9s.errors import InvalidError
 from h9s.placement.pod_requirements import NO_RESOURCES, HostPort, PodRequirements
@@ -63,6 +64,8 @@ class ObservedNode:
     is_too_old: bool = False
     #: Its room for copies of replicated volumes.
     offer: replication.Offer = field(default_factory=replication.Offer)
+    #: Its pools for volumes, besides the default one.
+    pools: Pools = field(default_factory=dict)
     #: Its device files, or None if it does not list them.
     devices: frozenset[str] | None = None
     #: The text of its list of images that lack its architecture, so that a change of the list is noticed.
@@ -144,6 +147,7 @@ def _observe(node: core_pb2.Node) -> ObservedNode:
         has_unlimited_gpu_sharing=node.metadata.annotations.get(UNLIMITED_GPU_SHARING) == "true",
         is_too_old=releases.is_too_old(node.status.node_info.kubelet_version),
         offer=replication.offer_of(node),
+        pools=pools.of_node(node),
         devices=device_files.present_on(node),
         unfit_images=node.metadata.annotations.get(unfit_images.ANNOTATION, ""),
         provisions_volumes=storage.LOCAL_PATH_DIRECTORY in node.metadata.annotations,

@@ -13,7 +13,7 @@ from typing import Generic, NamedTuple, TypeAlias, TypeVar
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api.objects import controller_of
-from h9s.api.volumes import external, replication, storage
+from h9s.api.volumes import external, pools, replication, storage
 from h9s.placement import volume_matching
 from h9s.placement.filters import Reason
 from h9s.placement.node import ObservedNode
@@ -229,6 +229,16 @@ class _ClaimState:
         return name if external.is_external(name) else ""
 
     @property
+    def pool(self) -> str:
+        """The pool of the claim's volume, or of the one that a built-in provisioner would create for it."""
+        if self.bound_volume is not None:
+            return pools.of_volume(self.bound_volume)
+        found = self.storage_class
+        if found is None or not external.is_built_in(found.provisioner):
+            return ""
+        return pools.for_claim(self.claim, found)
+
+    @property
     def needs_copy(self) -> bool:
         """Whether the claim would get a new replicated volume whose node is not chosen yet. The pod's node
         must then have room for a copy."""
@@ -266,7 +276,7 @@ class _VolumeBindingState:
         bindings: list[ClaimBinding] = []
         reasons = []
         taken: set[str] = set()
-        copy_bytes = 0
+        copy_bytes: dict[str, int] = {}
         for claim in self._claims:
             binding = _bind_claim(claim, node, taken)
             if isinstance(binding, Reason):
@@ -274,13 +284,26 @@ class _VolumeBindingState:
                 continue
             if binding.volume is not None:
                 taken.add(binding.volume.metadata.name)
+            elif why := _pool_obstacle(claim, node):
+                need = f"use the pool of claim {claim.claim.metadata.name} ({why})"
+                reasons.append(Reason("volumes", f"node(s) can't {need}", why, subject=need))
             elif claim.needs_copy:
-                copy_bytes += replication.volume_bytes(volume_matching.requested_bytes(claim.claim))
+                size = replication.volume_bytes(volume_matching.requested_bytes(claim.claim))
+                copy_bytes[claim.pool] = copy_bytes.get(claim.pool, 0) + size
             bindings.append(binding)
-        if copy_bytes and (why := node.offer.obstacle(copy_bytes)):
-            need = f"take a replicated volume ({why})"
-            reasons.append(Reason("volumes", f"node(s) can't {need}", why, subject=need))
+        for pool, size in copy_bytes.items():
+            if why := node.offer.in_pool(node.pools, pool).obstacle(size):
+                need = f"take a replicated volume ({why})"
+                reasons.append(Reason("volumes", f"node(s) can't {need}", why, subject=need))
         return tuple(bindings), reasons
+
+
+def _pool_obstacle(state: _ClaimState, node: ObservedNode) -> str:
+    """Return why the node's pool keeps the claim from being used there; "" if it does not. A full pool only
+    takes no new volumes."""
+    if state.bound_volume is None and not state.selected_node:
+        return pools.obstacle(node.pools, state.pool)
+    return pools.problem(node.pools, state.pool)
 
 
 def _bind_claim(state: _ClaimState, node: ObservedNode, taken: set[str]) -> ClaimBinding | Reason:

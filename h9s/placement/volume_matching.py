@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api.labels import Selector
-from h9s.api.volumes import host_folders, storage
+from h9s.api.volumes import host_folders, pools, storage
 from h9s.errors import InvalidError
 from h9s.placement.node_affinity import Requirement, Term, Terms, matches_any, read_terms
 from h9s.syntax import quantity
@@ -35,6 +35,7 @@ def is_candidate(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.Persis
         and storage.class_of(volume) == (storage.class_of(claim) or "")
         and satisfies(volume, claim)
         and _is_selected(volume, claim)
+        and claim.metadata.annotations.get(pools.POOL, "") in ("", pools.of_volume(volume) or pools.DEFAULT)
     )
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from h9s._pb import core_pb2
+from h9s.api.volumes import pools
 from tests.builders.metadata import START, meta
 
 
@@ -74,4 +75,14 @@ def reported_node(name: str = "n1", *, ready: str = "True", unschedulable: bool 
     status.daemon_endpoints.kubelet_endpoint.port = 7460
     status.node_info.container_runtime_version = "docker://20.10"
     status.node_info.os_image, status.node_info.kernel_version = "Debian", "6.1"
+    return made
+
+
+def with_pool(
+    made: core_pb2.Node, name: str, *, free_bytes: int = 1 << 40, problem: str = ""
+) -> core_pb2.Node:
+    """Give the node one pool, in place, and return it."""
+    made.status.declared_features.append(pools.NODE_FEATURE)
+    own = {name: pools.Pool(f"/mnt/{name}/h9s", problem, free_bytes, 1 << 41)}
+    made.metadata.annotations[pools.NODE_POOLS] = pools.annotation(own)
     return made

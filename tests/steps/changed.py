@@ -29,7 +29,7 @@ _EVERYTHING = " ".join(step.name for step in _ALL)
 _SOAK = " ".join(step.name for step in SOAK)
 _VOLUMES = (
     "power-cut five-stacks drbd volume-faults volume-many volume-chaos volume-operations volume-moves"
-    " reboots smb qemu year release-upgrade sick-network sick-resources outages one-copy-left"
+    " reboots smb qemu year release-upgrade sick-network sick-resources outages one-copy-left pools"
 )
 _INSTALLED = (
     "machines hosts clones upgrade debian-upgrade newer-programs firewalls addresses restore reboots year"
@@ -102,6 +102,7 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/kubelet/eviction": "properties nodes hosts guests",
     "h9s/kubelet/images": "properties sim images nodes formats network five-stacks",
     "h9s/kubelet/kernel": "properties nodes compose backups smb qemu hosts guests churn",
+    "h9s/kubelet/kernel/pool_disks.py": "nodes backups pools",
     "h9s/kubelet/network": "properties network machines firewalls addresses guests",
     "h9s/kubelet/pod_workers": "properties nodes formats compose hosts guests",
     "h9s/kubelet/replication": f"sim soak-seeds {_VOLUMES}",

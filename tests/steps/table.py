@@ -438,6 +438,7 @@ SLOW_AREAS = (
         (_volumes("one_copy_left"),),
         _GUESTS,
     ),
+    Step("pools", "replicated volumes on a second disk that comes and goes", (_volumes("pools"),), _GUESTS),
     Step("volume-many", "a dozen volumes at once", (_volumes("many"),), _GUESTS),
     Step("volume-chaos", "PostgreSQL under twenty faults in a row", (_volumes("random_faults"),), _GUESTS),
     Step("hangs", "each process of installed machines hangs in turn", (_machines("hangs"),), _HOSTS),

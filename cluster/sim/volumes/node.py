@@ -155,7 +155,7 @@ class Copy:
         self.disk, self.damage = Disk(), ""
         self.device: Drbd | None = None
         self.attachment: Attachment | None = None
-        self.exists = self.is_mounted = self.needs_repair = False
+        self.exists = self.is_mounted = self.needs_repair = self.lacks_disk = False
         self.forget_howbelet()
 
     def log(self, text: str) -> None:

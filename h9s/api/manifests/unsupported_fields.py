@@ -28,7 +28,7 @@ from h9s._pb.volumes_pb2 import (
 from h9s.api.facts.table import json_fields, type_of
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.json_writer import map_value
-from h9s.api.volumes import external, replication
+from h9s.api.volumes import external, pools, replication
 from h9s.api.workloads import config_changes
 
 _SET_BY_CLUSTER = "the status is set by the cluster"
@@ -122,7 +122,7 @@ IGNORED: dict[str, str] = {
     "ServiceSpec.trafficDistribution": "traffic goes to all endpoints, in all zones",
     "StorageClass.allowVolumeExpansion": "local volumes have no enforced size",
     "StorageClass.mountOptions": "only h9s.io/replicated and external provisioners use them",
-    "StorageClass.parameters": "the built-in provisioners have none, and refuse a new class that has any",
+    "StorageClass.parameters": "the built-in provisioners have only `pool`, and refuse others in a new class",
     "VolumeMount.bindMountOptions": "mounts have the options of their volume",
     "VolumeMount.recursiveReadOnly": "mounts below the volume keep their own mode",
     "VolumeResourceRequirements.limits": "sizes are compared, not enforced",
@@ -166,6 +166,8 @@ def ignored_fields(message: ApiObject) -> list[IgnoredField]:
         if not uses_options:
             ignored.append(IgnoredField("spec.mountOptions", "directories are mounted as they are"))
     _collect(message, "", ignored)
+    if isinstance(message, StorageClass) and set(message.parameters) == {pools.PARAMETER}:
+        return [each for each in ignored if each.path != "parameters"]
     return ignored
 
 

@@ -15,7 +15,7 @@ from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.pod_defaults import claim_spec_defaults
 from h9s.api.rules.scheduling import node_selector_errors
-from h9s.api.volumes import host_folders, replication
+from h9s.api.volumes import host_folders, pools, replication
 from h9s.api.volumes.storage import LOCAL_PATH_PROVISIONERS, RESTORED_VOLUME, data_source_problem
 from h9s.errors import FieldCode, FieldError, InvalidError
 from h9s.syntax import quantity
@@ -52,7 +52,9 @@ def _persistent_volume_claim_defaults(claim: volumes_pb2.PersistentVolumeClaim) 
 
 @rules.spec
 def claim_errors(claim: volumes_pb2.PersistentVolumeClaim) -> FieldErrors:
-    return claim_spec_errors(claim.spec, "spec")
+    pool = claim.metadata.annotations.get(pools.POOL, "")
+    errors = check.recent(check.if_set(check.dns_label, f"metadata.annotations[{pools.POOL}]", pool))
+    return errors + claim_spec_errors(claim.spec, "spec")
 
 
 def claim_spec_errors(spec: volumes_pb2.PersistentVolumeClaimSpec, path: str) -> FieldErrors:
@@ -241,17 +243,27 @@ def storage_class_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors
             errors += check.required(f"{place}.values", label.values)
             errors += check.recent(check.if_set(check.qualified, f"{place}.key", label.key))
             errors += check.recent(check.unique(f"{place}.values", "", label.values))
-    if storage_class.provisioner in LOCAL_PATH_PROVISIONERS and storage_class.parameters:
-        cause = "this provisioner has none: it creates an empty directory where the node keeps its volumes"
-        errors += check.recent(check.error("parameters", cause))
-    return errors + _replication_errors(storage_class)
+    return errors + _parameter_errors(storage_class) + _replication_errors(storage_class)
+
+
+def _parameter_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors:
+    """Return what is wrong with the parameters of a class of a built-in provisioner."""
+    parameters, is_local = storage_class.parameters, storage_class.provisioner in LOCAL_PATH_PROVISIONERS
+    if not is_local and storage_class.provisioner != replication.PROVISIONER:
+        return []
+    errors: FieldErrors = []
+    if pools.PARAMETER in parameters:
+        errors += check.dns_label(f"parameters[{pools.PARAMETER}]", parameters[pools.PARAMETER])
+    if set(parameters) - {pools.PARAMETER}:
+        work = "an empty directory on a node" if is_local else "two copies with ext4, and annotations tune it"
+        errors += check.error(
+            "parameters", f"this provisioner has only `{pools.PARAMETER}`: it creates {work}"
+        )
+    return check.recent(errors) if is_local else errors
 
 
 def _replication_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors:
     errors: FieldErrors = []
-    if storage_class.provisioner == replication.PROVISIONER and storage_class.parameters:
-        cause = "this provisioner has none: it creates two copies with ext4, and annotations tune it"
-        errors += check.error("parameters", cause)
     for key, read, least, requirement in (
         (
             replication.REPLACE_AFTER,

@@ -13,6 +13,7 @@ from h9s.errors import FieldCode
 @rules.spec
 def record_errors(record: ReplicatedVolume) -> FieldErrors:
     errors = check.subdomain("spec.nodeName", record.spec.node_name)
+    errors += check.if_set(check.dns_label, "spec.pool", record.spec.pool)
     if record.spec.port and record.spec.port not in PORTS:
         errors += check.error("spec.port", f"must be between {PORTS[0]} and {PORTS[-1]}")
     return errors
@@ -36,10 +37,15 @@ def status_errors(record: ReplicatedVolume) -> FieldErrors:
 
 @rules.update
 def update_errors(new: ReplicatedVolume, old: ReplicatedVolume) -> FieldErrors:
-    """Refuse a smaller size, and refuse another port while there are copies, which keep their device."""
+    """Refuse a smaller size, another pool, and another port while there are copies, which keep their
+    device."""
     errors: FieldErrors = []
     if new.spec.size_bytes < old.spec.size_bytes:
         errors += check.error("spec.sizeBytes", f"cannot be less than it was, {old.spec.size_bytes}")
+    if new.spec.pool != old.spec.pool:
+        errors += check.error(
+            "spec.pool", "cannot be changed: use `howbectl volume move`", FieldCode.IMMUTABLE
+        )
     # A record from a backup is exempt, because it gets the port that its copies remember.
     if old.status.copies and not old.status.restored and new.spec.port != old.spec.port:
         errors += check.error("spec.port", "cannot be changed while there are copies", FieldCode.IMMUTABLE)

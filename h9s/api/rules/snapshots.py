@@ -34,14 +34,17 @@ def restore_errors(restore: ClaimRestore) -> FieldErrors:
     mode = snapshots.mode_of(restore)
     errors = check.reference("spec.claimName", spec.claim_name)
     errors += check.subdomain("spec.storageClassName", spec.storage_class_name)
+    errors += check.if_set(check.dns_label, "spec.pool", spec.pool)
     if mode == snapshots.FROM_BACKUP:
         if spec.snapshot_name or spec.source_claim_name or spec.move:
             errors += check.error("spec.backupRestoreUid", "excludes any other source")
     elif mode == snapshots.MOVE:
         if spec.snapshot_name or spec.source_claim_name or spec.create_only:
             errors += check.error("spec", "a move has none of snapshotName, sourceClaimName and createOnly")
-        if not (spec.node_name or spec.storage_class_name):
-            errors += check.error("spec", "a move needs nodeName or storageClassName")
+        if not (spec.node_name or spec.storage_class_name or spec.pool):
+            errors += check.error("spec", "a move needs nodeName or storageClassName or pool")
+    elif spec.pool:
+        errors += check.error("spec.pool", "is only for a move")
     elif spec.storage_class_name:
         errors += check.error("spec.storageClassName", "is only for a move")
     elif bool(spec.snapshot_name) == bool(spec.source_claim_name):

@@ -13,7 +13,7 @@ from h9s._pb import core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
 from h9s.api.cluster import releases
 from h9s.api.stacks.stack_labels import STACK_LABEL
-from h9s.api.volumes import storage
+from h9s.api.volumes import pools, storage
 from h9s.syntax.durations import parse_duration
 from h9s.syntax.quantity import byte_count, format_bytes
 
@@ -92,6 +92,15 @@ class Offer(NamedTuple):
     fence_problem: str = ""
     #: The folders of copies that were set aside. Only a person removes them.
     set_aside: tuple[str, ...] = ()
+    #: The pool that `free_bytes` is about. A node announces its offer for the default pool.
+    pool: str = ""
+
+    def in_pool(self, own: pools.Pools, name: str) -> Offer:
+        """Return the offer for one pool of a node that has the pools `own`."""
+        if not name:
+            return self
+        problem = self.problem or pools.problem(own, name)
+        return self._replace(problem=problem, free_bytes=0 if problem else own[name].free_bytes, pool=name)
 
     @property
     def refusal(self) -> str:
@@ -106,15 +115,18 @@ class Offer(NamedTuple):
         """Return why the node cannot give a copy so many more bytes; "" if it can."""
         if self.problem or size_bytes <= self.free_bytes:
             return self.problem
-        return f"its disk has space for {format_bytes(self.free_bytes)}, not for {format_bytes(size_bytes)}"
+        place = f"pool {self.pool}" if self.pool else "disk"
+        return (
+            f"its {place} has space for {format_bytes(self.free_bytes)}, not for {format_bytes(size_bytes)}"
+        )
 
     def annotation(self) -> str:
         """Return the value of `NODE_OFFER`."""
         return json.dumps({name: value for name, value in self._asdict().items() if value})
 
 
-def offer_of(node: core_pb2.Node) -> Offer:
-    """Return the node's offer.
+def offer_of(node: core_pb2.Node, pool: str = "") -> Offer:
+    """Return the node's offer for copies in this pool.
 
     The result has a `problem` if the annotation is missing or damaged, or if the node is too old.
     """
@@ -122,7 +134,7 @@ def offer_of(node: core_pb2.Node) -> Offer:
         return Offer(f"it {too_old}")
     try:
         document = json.loads(node.metadata.annotations.get(NODE_OFFER, ""))
-        return Offer(
+        offer = Offer(
             str(document.get("problem", "")),
             int(document.get("free_bytes", 0)),
             tuple(map(int, document.get("foreign_ports", ()))),
@@ -132,6 +144,7 @@ def offer_of(node: core_pb2.Node) -> Offer:
         )
     except (ValueError, TypeError, AttributeError, OverflowError):
         return Offer("it has not reported its room for replicated volumes")
+    return offer.in_pool(pools.of_node(node), pool) if pool else offer
 
 
 def folders_set_aside(node: core_pb2.Node) -> dict[str, str]:

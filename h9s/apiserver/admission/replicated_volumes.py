@@ -14,7 +14,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.volumes import one_copy_moves, replication, storage
+from h9s.api.volumes import one_copy_moves, pools, replication, storage
 from h9s.api.volumes.last_copies import ALLOW_LAST_COPY, can_do_without, claims_of, kept_on, ready_names
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.errors import RefusedError
@@ -109,8 +109,9 @@ def move_warning(move: ClaimRestore, keys: ReadWriteSet) -> str:
     for record in stored:
         spec = record.spec
         is_of_claim = (spec.claim_namespace, spec.claim_name) == claim_key
-        # A move to another class keeps the old volume as it is, until the new one has the files.
-        if is_of_claim and move.spec.storage_class_name in ("", spec.storage_class_name):
+        # A move to another class or pool keeps the old volume as it is, until the new one has the files.
+        keeps_pool = move.spec.pool in ("", spec.pool or pools.DEFAULT)
+        if is_of_claim and keeps_pool and move.spec.storage_class_name in ("", spec.storage_class_name):
             group = [each for each in stored if each.spec.group == spec.group] if spec.group else [record]
     return one_copy_moves.warning(group, move.spec.node_name)
 

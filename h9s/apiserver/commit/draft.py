@@ -23,7 +23,13 @@ from h9s.api.manifests.unsupported_fields import IgnoredField
 from h9s.api.objects import encode
 from h9s.api.rules.check import RecentError
 from h9s.apiserver import errors
-from h9s.apiserver.admission import certificate_requests, host_folders, published_services, sole_writers
+from h9s.apiserver.admission import (
+    certificate_requests,
+    host_folders,
+    pools,
+    published_services,
+    sole_writers,
+)
 from h9s.apiserver.admission.chain import Admission
 from h9s.apiserver.admission.custom_resources import CustomResources
 from h9s.apiserver.admission.ingress_warnings import closed_warning, ingress_warnings, service_warning
@@ -223,6 +229,8 @@ class Draft:
             why = why or host_folders.warning(new, old, self.keys)
             if why:
                 self.warnings.append(api_pb2.Warning(operation=index, message=why))
+        if why := pools.check_choice(new, old, self.keys, self.context.cluster_level):
+            self.warnings.append(api_pb2.Warning(operation=index, message=why))
         if isinstance(new, Service) and (why := service_warning(new, cast("Service | None", old), self.keys)):
             self.warnings.append(api_pb2.Warning(operation=index, message=why))
         unmet = self.admission.unmet_priority(new, known, index)

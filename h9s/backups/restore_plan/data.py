@@ -9,11 +9,11 @@ from h9s._pb.cluster_backups_pb2 import BackupPart
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore
-from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api.backups import backups, restored_data
 from h9s.api.backups.restore_steps import CREATE, KEEP, LEAVE_OUT
 from h9s.api.objects import new_controller_ref, object_name
-from h9s.api.volumes import host_folders, storage
+from h9s.api.volumes import host_folders, pools, storage
 from h9s.backups.deliveries import Delivery
 from h9s.backups.inventory import is_awaited, is_provisioned, uses
 from h9s.backups.restore_plan.draft import Draft
@@ -133,9 +133,26 @@ class DataPlan:
         claim_restore.spec.create_only = volume is None
         class_name = self._spec.storage_class_name or storage.class_of(current or saved)
         claim_restore.spec.storage_class_name = class_name or ""
+        claim_restore.spec.pool = self._pool_for(current or saved, volume, saved, class_name or "")
         self.deliveries[key] = Delivery(part, claim_restore=claim_restore, claim_uid=claim_uid)
         if current is None:
             self.new_claims.append(new)
+
+    def _pool_for(
+        self,
+        claim: PersistentVolumeClaim,
+        volume: PersistentVolume | None,
+        saved: PersistentVolumeClaim,
+        class_name: str,
+    ) -> str:
+        """Return the pool for the new volume of a claim: that of its present `volume`, or else that of the
+        saved claim's volume, unless a new class decides otherwise."""
+        volume = volume or self._draft.state.find(PersistentVolume, "", saved.spec.volume_name)
+        old, new = (
+            self._present.classes.get(name or "", StorageClass())
+            for name in (storage.class_of(claim), class_name)
+        )
+        return pools.after_change_of_class("" if volume is None else pools.of_volume(volume), old, new)
 
     def _new_claim_restore(
         self, name: str, saved: PersistentVolumeClaim, new: PersistentVolumeClaim, part: BackupPart

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from h9s._pb import core_pb2
-from h9s.api.volumes import replication
+from h9s.api.volumes import pools, replication
 from h9s.api.workloads.pods import Resources, cpu_and_memory_requests, is_terminal
 from h9s.api.workloads.resize import on_its_node
 from h9s.cli.describe.description import Description, Section
@@ -32,11 +32,21 @@ def describe_node(description: Description, node: core_pb2.Node) -> None:
         section = description.add_section(title)
         for resource in sorted(amounts):
             section.add(resource, amounts[resource])
+    if own := pools.of_node(node):
+        rows = [_pool_row(name, pool) for name, pool in sorted(own.items())]
+        description.add_table("Pools", ["Name", "Directory", "Size", "Room", "State"], rows)
     if replication.NODE_OFFER in node.metadata.annotations:
         _add_offer(description.add_section("Replicated Volumes"), replication.offer_of(node))
     _add_system_info(description.add_section("System Info"), node.status.node_info)
     running = [pod for pod in description.related.pods if not is_terminal(pod)]
     _add_pods(description, running, node, description.now)
+
+
+def _pool_row(name: str, pool: pools.Pool) -> list[str]:
+    if pool.problem:
+        return [name, pool.directory, "-", "-", f"it {pool.problem}"]
+    sizes = map(quantity.format_bytes, (pool.size_bytes, pool.free_bytes))
+    return [name, pool.directory, *sizes, "ready" if pool.free_bytes else "full"]
 
 
 def _add_offer(section: Section, offer: replication.Offer) -> None:

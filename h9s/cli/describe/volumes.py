@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from h9s._pb import placement_pb2, volumes_pb2
-from h9s.api.volumes import replication, storage
+from h9s.api.volumes import pools, replication, storage
 from h9s.cli.describe.description import Description
 from h9s.presentation.columns.column import NONE, selector_text
 from h9s.presentation.columns.volumes import access_modes, claim_of, is_default, status_of
@@ -33,6 +33,7 @@ def describe_volume(description: Description, volume: volumes_pb2.PersistentVolu
     spec = volume.spec
     description.add("Finalizers", ", ".join(volume.metadata.finalizers) or NONE)
     description.add("StorageClass", spec.storage_class_name)
+    description.add_if_set("Pool", pools.of_volume(volume))
     description.add("Status", status_of(volume))
     description.add_if_set("Message", volume.status.message)
     description.add("Claim", claim_of(volume))

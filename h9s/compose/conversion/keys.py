@@ -250,8 +250,8 @@ class Keys:
                 continue
             if key.startswith("x-h9s"):
                 message = (
-                    "ignored: h9s has only the extension x-h9s-size, on a volume that a service mounts, "
-                    "x-h9s-host, on a service, and x-h9s-update, at the top of the file"
+                    "ignored: h9s has only the extension x-h9s-size or x-h9s-pool, on a volume that a "
+                    "service mounts, x-h9s-host, on a service, and x-h9s-update, at the top of the file"
                 )
                 yield Note(self._path_of(key), message, key)
                 continue

@@ -50,6 +50,7 @@ from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
 from h9s.compose.conversion.traefik.routers import read_routers
 from h9s.compose.conversion.update_policy import read_update_policy
 from h9s.compose.conversion.volume_drivers import require_known_volumes
+from h9s.compose.conversion.volume_pools import set_pools, stated_pools
 from h9s.compose.conversion.volume_sizes import set_requests, stated_sizes
 from h9s.compose.project import SECTIONS, Model, Project
 from h9s.errors import InvalidError
@@ -151,7 +152,7 @@ def convert(
     for service in services.values():
         workloads.add_dependencies(service, services)
     tasks = {name for name, each in services.items() if workloads.is_task(each, awaited.get(name, set()))}
-    sizes = stated_sizes(services.values())
+    sizes, pools = stated_sizes(services.values()), stated_pools(services.values())
     # If a program of any stack reads the Docker view, the services must be described for it.
     if routing.is_viewed:
         for name, service in services.items():
@@ -170,6 +171,7 @@ def convert(
         prefer_node(service)
         workloads.add_workload(service, awaited.get(name, set()))
     set_requests(context, sizes)
+    set_pools(context, pools)
     # `granted` says that the stack's ServiceAccount may already read the cluster's view of Docker.
     if routing.options.docker_socket.startswith("cluster") and not deployed.surroundings.granted:
         add_grant(context, context.top)

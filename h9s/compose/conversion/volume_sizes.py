@@ -20,22 +20,26 @@ def stated_sizes(services: Iterable[Service]) -> dict[str, str]:
     Raises InvalidError.
     """
     largest: dict[str, str] = {}
+    for claim, keys in places_of_claims(services):
+        if claim:
+            for size in _sizes(keys):
+                largest[claim] = max(size, largest.get(claim, size), key=byte_count)
+        elif _KEY in keys:
+            keys.note(_KEY, "ignored: only a claim that the stack creates on a node has a size")
+    return largest
+
+
+def places_of_claims(services: Iterable[Service]) -> Iterator[tuple[str, Keys]]:
+    """Yield the keys of each mount and of its named volume, each with the claim that the stack creates for it
+    on a node, or with "" if there is none."""
     for service in services:
         claims = _claims_by_path(service)
         for entry in service.keys.entries("volumes"):
-            claim = claims.get(posixpath.join("/", entry.peek("target")))
+            claim = claims.get(posixpath.join("/", entry.peek("target")), "")
             source = entry.peek("source")
-            is_named = entry.peek("type") == "volume" and source
-            places = [entry]
-            if is_named:
-                places.append(service.stack.entry("volumes", source))
-            for keys in places:
-                if claim:
-                    for size in _sizes(keys):
-                        largest[claim] = max(size, largest.get(claim, size), key=byte_count)
-                elif _KEY in keys:
-                    keys.note(_KEY, "ignored: only a claim that the stack creates on a node has a size")
-    return largest
+            yield claim, entry
+            if entry.peek("type") == "volume" and source:
+                yield claim, service.stack.entry("volumes", source)
 
 
 def set_requests(stack: Stack, sizes: Mapping[str, str]) -> None:

@@ -27,7 +27,7 @@ def obstacle(observed: ObservedVolume, name: str) -> str:
     node, record = observed.nodes.get(name), observed.record
     if node is None:
         return "there is no such node"
-    offer = replication.offer_of(node)
+    offer = replication.offer_of(node, record.spec.pool)
     # The new copy replaces an old one on that node, so the old one's space counts as free.
     old = (each for each in (*record.status.copies, *record.status.retired) if each.node_name == name)
     if why := offer.obstacle(record.spec.size_bytes - sum(each.report.size_bytes for each in old)):
@@ -145,7 +145,7 @@ def best_node(observed: ObservedVolume) -> str:
             not all(filters.passes_static_filters(each, observed_node(node)) for each in needs),
             name in suspects,
             node.metadata.labels.get(ZONE_LABEL) == primary.metadata.labels.get(ZONE_LABEL),
-            -replication.offer_of(node).free_bytes,
+            -replication.offer_of(node, observed.record.spec.pool).free_bytes,
             name,
         )
 

@@ -48,7 +48,7 @@ def next_size(observed: ObservedVolume) -> Size:
     if not _may_expand(observed):
         return Size(size, f"{replication.CANNOT_GROW}: its class does not set `allowVolumeExpansion: true`")
     offers = {
-        name: replication.offer_of(observed.nodes[name])
+        name: replication.offer_of(observed.nodes[name], record.spec.pool)
         for name in replication.current_nodes(record)
         if name in observed.nodes
     }
@@ -98,7 +98,7 @@ def _share(observed: ObservedVolume, node: str, offer: replication.Offer) -> int
     growing = 1 + sum(
         _is_full(each) or each.spec.size_bytes > each.status.size_bytes
         for each in observed.others
-        if replication.copy_on(each, node) is not None
+        if each.spec.pool == offer.pool and replication.copy_on(each, node) is not None
     )
     return offer.free_bytes // (growing * (growing + 1))
 
@@ -111,11 +111,13 @@ def _first_size(observed: ObservedVolume) -> int:
         return 0
     if not spec.auto_grow or observed.has_quota or not _may_expand(observed):
         return 0
-    rooms = {name: replication.offer_of(node).free_bytes for name, node in observed.nodes.items()}
+    rooms = {name: replication.offer_of(node, spec.pool).free_bytes for name, node in observed.nodes.items()}
     primary_room = rooms.pop(spec.node_name, 0)
     # The second copy needs room too, unless no other node offers any.
     room = min(primary_room, max(rooms.values(), default=0) or primary_room)
-    new_volumes = 1 + sum(not each.status.formatted for each in observed.others)
+    new_volumes = 1 + sum(
+        each.spec.pool == spec.pool and not each.status.formatted for each in observed.others
+    )
     for size, rest in _FIRST_SIZES:
         if room - new_volumes * size >= rest and size <= _limit(observed):
             return size

@@ -15,7 +15,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api.details import NO_DETAILS, Details, Fault
-from h9s.api.volumes import external, host_folders, replication, storage
+from h9s.api.volumes import external, host_folders, pools, replication, storage
 from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.client.events import EventSeverity
@@ -110,6 +110,8 @@ def _find_or_provision(observed: ClaimState) -> Decision:
         is_refused = storage_class.provisioner == replication.PROVISIONER and replication.refusal(claim)
         if is_refused or storage.SELECTED_NODE in claim.metadata.annotations:
             return _provision(observed, storage_class)
+        if unknown := _unknown_pool(observed, storage_class):
+            return _unbound(claim, PENDING, "Warning", "ProvisioningFailed", unknown)
         message = "waiting for first consumer to be created before binding"
         return _unbound(claim, PENDING, "Normal", "WaitForFirstConsumer", message)
     if choices:
@@ -145,6 +147,8 @@ def _provision(observed: ClaimState, storage_class: volumes_pb2.StorageClass) ->
     if problem := storage.data_source_problem(claim.spec):
         # Validation refuses such a data source, but the claim or its template may be older than that rule.
         return _unbound(claim, PENDING, "Warning", "ProvisioningFailed", problem)
+    if unknown := _unknown_pool(observed, storage_class):
+        return _unbound(claim, PENDING, "Warning", "ProvisioningFailed", unknown)
     provision = new_replicated_volumes.provision if is_replicated else local_path.provision
     provisioned = provision(claim, storage_class, observed.nodes)
     if isinstance(provisioned, local_path.ProvisioningError):
@@ -159,8 +163,8 @@ def _provision(observed: ClaimState, storage_class: volumes_pb2.StorageClass) ->
     wanted = with_finalizer(bound_claim(claim, volume), storage.CLAIM_PROTECTION)
     message = f"Successfully provisioned volume {volume.metadata.name} on node {node.metadata.name}"
     notes = [EventNote(claim, "Normal", "ProvisioningSucceeded", message)]
-    if storage_class.parameters:
-        # Validation refuses parameters, but the class may be older than that rule. This is only a warning,
+    if set(storage_class.parameters) - {pools.PARAMETER}:
+        # Validation refuses others, but the class may be older than that rule. This is only a warning,
         # because after a failover pods must not wait until somebody replaces the class.
         ignored = f"the parameters of class {storage_class.metadata.name!r} have no effect on the new volume"
         notes.append(EventNote(claim, "Warning", "ParametersIgnored", ignored))
@@ -188,6 +192,13 @@ def _ask_provisioner(claim: volumes_pb2.PersistentVolumeClaim, provisioner: str)
         operations_to(claim, with_finalizer(wanted, storage.CLAIM_PROTECTION)),
         (EventNote(claim, "Normal", "ExternalProvisioning", message),),
     )
+
+
+def _unknown_pool(observed: ClaimState, storage_class: volumes_pb2.StorageClass) -> str:
+    """Return a sentence if the claim's volume is to be in a pool that no node has, and otherwise ""."""
+    if not external.is_built_in(storage_class.provisioner):
+        return ""
+    return pools.unknown(observed.nodes.values(), pools.for_claim(observed.claim, storage_class))
 
 
 def _unbound(
@@ -304,6 +315,7 @@ def _same_for_volumes(old: core_pb2.Node, new: core_pb2.Node) -> bool:
         local_path.can_provision(old) == local_path.can_provision(new)
         and old.metadata.labels == new.metadata.labels
         and replication.offer_of(old) == replication.offer_of(new)
+        and pools.of_node(old) == pools.of_node(new)
     )
 
 

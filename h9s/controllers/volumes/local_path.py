@@ -1,7 +1,7 @@
 """The built-in provisioner: each volume is a directory on the node of the claim's first pod.
 
 This module only defines the volume object. The node's howbelet creates the directory when a pod first
-mounts it, and removes it when the volume is deleted. All volumes share the node's disk: sizes are not
+mounts it, and removes it when the volume is deleted. The volumes of a pool share its disk: sizes are not
 enforced.
 """
 
@@ -14,7 +14,7 @@ from h9s._pb import core_pb2, meta_pb2, volumes_pb2
 from h9s.api import conditions
 from h9s.api.objects import object_reference
 from h9s.api.stacks.rehearsals import is_rehearsal
-from h9s.api.volumes import storage
+from h9s.api.volumes import pools, storage
 from h9s.placement import volume_matching
 
 
@@ -47,11 +47,20 @@ def provision(
     node = node_for(claim, storage_class, nodes)
     if isinstance(node, ProvisioningError):
         return node
-    directory = node.metadata.annotations.get(storage.LOCAL_PATH_DIRECTORY) or ""
-    if not directory:
+    if not node.metadata.annotations.get(storage.LOCAL_PATH_DIRECTORY):
         return ProvisioningError(f"node {node.metadata.name!r} has no directory for volumes", elsewhere=True)
     name = f"pvc-{claim.metadata.uid}"
-    return ProvisionedVolume(new_volume(name, claim, storage_class, node, directory), node)
+    pool = pools.for_claim(claim, storage_class)
+    return ProvisionedVolume(
+        new_volume(name, claim, storage_class, node, directory_on(node, pool), pool), node
+    )
+
+
+def directory_on(node: core_pb2.Node, pool: str) -> str:
+    """Return the directory for the local volumes of a pool that the node has."""
+    if pool:
+        return f"{pools.of_node(node)[pool].directory}/{pools.LOCAL_FOLDER}"
+    return node.metadata.annotations.get(storage.LOCAL_PATH_DIRECTORY, "")
 
 
 def can_provision(node: core_pb2.Node) -> bool:
@@ -68,20 +77,29 @@ def node_for(
     storage_class: volumes_pb2.StorageClass,
     nodes: Mapping[str, core_pb2.Node],
 ) -> core_pb2.Node | ProvisioningError:
-    """Return the node that the scheduler has selected for the claim, or else a ready one."""
+    """Return the node that the scheduler has selected for the claim, or else a ready one. It can take
+    a volume in the claim's pool."""
+    pool = pools.for_claim(claim, storage_class)
     selected = claim.metadata.annotations.get(storage.SELECTED_NODE) or ""
     if selected:
-        return nodes.get(selected) or ProvisioningError(f"node {selected!r} not found", elsewhere=True)
+        if selected not in nodes:
+            return ProvisioningError(f"node {selected!r} not found", elsewhere=True)
+        # The pod is on that node already, so the claim waits there for the pool.
+        if why := pools.problem(pools.of_node(nodes[selected]), pool):
+            return ProvisioningError(f"node {selected!r} cannot take the volume: {why}")
+        return nodes[selected]
     # The sum of the bytes of the claim's uid picks the node. So each claim always gets the same node, and
     # different claims are spread over the nodes.
     candidates = sorted(
         node.metadata.name
         for node in nodes.values()
         if can_provision(node)
+        and not pools.obstacle(pools.of_node(node), pool)
         and volume_matching.allows_node(storage_class, node.metadata.name, node.metadata.labels)
     )
     if not candidates:
-        return ProvisioningError("no ready node can provision volumes")
+        where = f" in the pool {pool}" if pool else ""
+        return ProvisioningError(f"no ready node can provision volumes{where}")
     return nodes[candidates[sum(claim.metadata.uid.encode()) % len(candidates)]]
 
 
@@ -91,8 +109,9 @@ def new_volume(
     storage_class: volumes_pb2.StorageClass,
     node: core_pb2.Node,
     directory: str,
+    pool: str = "",
 ) -> volumes_pb2.PersistentVolume:
-    """Return a volume for the claim, below the node's `directory`."""
+    """Return a volume for the claim, below the node's `directory`, which is in `pool`."""
     hostname = node.metadata.labels.get(storage.HOSTNAME_LABEL) or node.metadata.name
     volume = volumes_pb2.PersistentVolume(
         metadata=meta_pb2.ObjectMeta(
@@ -112,6 +131,8 @@ def new_volume(
             volume_mode=claim.spec.volume_mode or "Filesystem",
         ),
     )
+    if pool:
+        volume.metadata.annotations[pools.POOL] = pool
     if is_rehearsal(claim.metadata.namespace):
         volume.spec.persistent_volume_reclaim_policy = "Delete"
     term = volume.spec.node_affinity.required.node_selector_terms.add()

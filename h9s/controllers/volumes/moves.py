@@ -16,7 +16,7 @@ from h9s._pb import core_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.images import unfit_images
 from h9s.api.objects import controller_of
-from h9s.api.volumes import host_folders, one_copy_moves, replication, snapshots, storage
+from h9s.api.volumes import host_folders, one_copy_moves, pools, replication, snapshots, storage
 from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
@@ -30,8 +30,8 @@ from h9s.placement.pod_requirements import requirements_of
 
 
 def start(state: RestoreState) -> Decision:
-    """Check a new move, and choose how it is done. A replicated volume that keeps its class is switched over.
-    Any other volume is copied into a new one."""
+    """Check a new move, and choose how it is done. A replicated volume that keeps its class and its pool is
+    switched over. Any other volume is copied into a new one."""
     around, spec = state.around, state.restore.spec
     current = around.volume_node(spec.claim_name)
     assert around.claim is not None
@@ -48,10 +48,22 @@ def start(state: RestoreState) -> Decision:
         keeps_class = not spec.storage_class_name
     elif spec.hide_from and not host_folders.folder_of(around.claim):
         raise RefusedError(f"claim {spec.claim_name!r} is no host folder: leave out --hide-from")
-    if keeps_class and status.node_name == current:
+    status.pool = new_volumes.wanted_pool(state)
+    # A host folder is in no pool, so naming any pool makes a volume of it.
+    keeps_pool = status.pool == around.pool and not (state.folder_claim is not None and spec.pool)
+    if keeps_class and keeps_pool and status.node_name == current:
         return advance(started, snapshots.SUCCEEDED, message="it is already there: nothing was moved")
     around.require_nodes(current, status.node_name)
-    if keeps_class and around.record is not None:
+    if around.record is None:
+        around.require_pool(current, around.pool)
+    if not spec.pool and status.pool and status.pool not in pools.of_node(around.nodes[status.node_name]):
+        raise RefusedError(
+            f"node {status.node_name!r} has no pool {status.pool}: choose another with --pool, such as "
+            f"--pool {pools.DEFAULT}"
+        )
+    is_switch = keeps_class and keeps_pool and around.record is not None
+    around.require_pool(status.node_name, status.pool, has_room=not is_switch)
+    if is_switch and around.record is not None:
         return _start_switch(state, around.record)
     if not keeps_class:
         _require_built_in(state, spec.storage_class_name)

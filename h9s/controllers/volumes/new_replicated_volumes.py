@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from h9s._pb import core_pb2, meta_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume, ReplicatedVolumeSpec
-from h9s.api.volumes import replication, storage
+from h9s.api.volumes import pools, replication, storage
 from h9s.controllers.decision import format_names
 from h9s.controllers.volumes import local_path
 from h9s.placement.volume_matching import requested_bytes
@@ -32,6 +32,7 @@ def new_record(
             size_bytes=replication.volume_bytes(requested_bytes(claim)),
             node_name=node,
             mount_options=storage_class.mount_options,
+            pool=pools.for_claim(claim, storage_class),
         ),
     )
 
@@ -41,9 +42,10 @@ def new_volume(
     claim: volumes_pb2.PersistentVolumeClaim,
     storage_class: volumes_pb2.StorageClass,
     node: core_pb2.Node,
+    pool: str = "",
 ) -> volumes_pb2.PersistentVolume:
     """Return the volume for the record of that name."""
-    volume = local_path.new_volume(name, claim, storage_class, node, _FOLDER)
+    volume = local_path.new_volume(name, claim, storage_class, node, _FOLDER, pool)
     volume.metadata.finalizers[:] = [storage.VOLUME_PROTECTION, replication.PROVISIONER]
     place(volume, node.metadata.name, [node.metadata.name])
     return volume
@@ -67,9 +69,12 @@ def provision(
     its `new_record` in the same commit."""
     if why := replication.refusal(claim):
         return local_path.ProvisioningError(why)
+    pool = pools.for_claim(claim, storage_class)
     if storage.SELECTED_NODE not in claim.metadata.annotations:
         size = replication.volume_bytes(requested_bytes(claim))
-        obstacles = {name: replication.offer_of(node).obstacle(size) for name, node in sorted(nodes.items())}
+        obstacles = {
+            name: replication.offer_of(node, pool).obstacle(size) for name, node in sorted(nodes.items())
+        }
         nodes = {name: node for name, node in nodes.items() if not obstacles[name]}
         if not nodes:
             reasons = format_names([f"{name}: {why}" for name, why in obstacles.items()])
@@ -78,5 +83,5 @@ def provision(
     if isinstance(node, local_path.ProvisioningError):
         return node
     return local_path.ProvisionedVolume(
-        new_volume(f"pvc-{claim.metadata.uid}", claim, storage_class, node), node
+        new_volume(f"pvc-{claim.metadata.uid}", claim, storage_class, node, pool), node
     )

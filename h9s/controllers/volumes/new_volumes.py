@@ -13,7 +13,7 @@ from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreStatus, ClaimSnapsho
 from h9s.api import conditions
 from h9s.api.kinds import ApiObject
 from h9s.api.stacks.rehearsals import is_rehearsal
-from h9s.api.volumes import host_folders, replication, snapshots, storage
+from h9s.api.volumes import host_folders, pools, replication, snapshots, storage
 from h9s.client import operations
 from h9s.controllers.decision import Decision
 from h9s.controllers.replication import placement
@@ -168,6 +168,23 @@ def new_class(state: RestoreState) -> volumes_pb2.StorageClass:
     return stand_in
 
 
+def wanted_pool(state: RestoreState) -> str:
+    """Return the pool for the new volume: the one that the restore names, or else that of the claim's present
+    volume, or else that of the snapshot's volume."""
+    spec, around = state.restore.spec, state.around
+    # The coordinator of backups names every pool but the default one.
+    if spec.pool or state.mode == snapshots.FROM_BACKUP:
+        return pools.stored_name(spec.pool)
+    if around.claim is None or around.volume is None:
+        return state.snapshot.status.pool if state.snapshot is not None else ""
+    old_name = storage.class_of(around.claim) or ""
+    old, new = (
+        state.classes.get(name, volumes_pb2.StorageClass())
+        for name in (old_name, spec.storage_class_name or old_name)
+    )
+    return pools.after_change_of_class(around.pool, old, new)
+
+
 def require_room(state: RestoreState, record: ReplicatedVolume, node: str) -> None:
     """Raise RefusedError unless the node has a copy of the volume that works, or can get one."""
     if (there := replication.copy_on(record, node)) is not None:
@@ -186,7 +203,7 @@ def create_record(state: RestoreState) -> Decision:
     status = state.restore.status
     name = snapshots.new_volume_name(state.restore)
     record = new_replicated_volumes.new_record(name, claim_to_bind(state), new_class(state), status.node_name)
-    record.spec.size_bytes = status.replicated_bytes
+    record.spec.size_bytes, record.spec.pool = status.replicated_bytes, status.pool
     # By this mark, `restore_leftovers` releases the copies if the restore never binds them.
     record.metadata.annotations[snapshots.UNBOUND_SINCE] = str(state.around.revision)
     if state.restore.spec.node_name:
@@ -240,12 +257,17 @@ def bind(state: RestoreState, node_name: str, remarks: Sequence[str] = ()) -> De
     name, old_claim, old_volume = claim.spec.volume_name, around.claim, around.volume
     done = snapshots.advanced(state.restore, snapshots.SUCCEEDED)
     done.status.node_name = node_name
+    pool = done.status.pool
+    if (wanted := wanted_pool(state)) and not pool:
+        remarks = (*remarks, f"node {node_name!r} has no pool {wanted}, so the volume is in the default pool")
     further_changes: list[api_pb2.Operation] = []
     if (record := copy.deepcopy(state.new_record)) is None:
-        directory = node.metadata.annotations.get(storage.LOCAL_PATH_DIRECTORY, "")
-        volume = local_path.new_volume(name, claim, new_class(state), node, directory)
+        if pool and pool not in pools.of_node(node):
+            raise RefusedError(f"node {node_name!r} does not have the pool {pool} any more")
+        directory = local_path.directory_on(node, pool)
+        volume = local_path.new_volume(name, claim, new_class(state), node, directory, pool)
     else:
-        volume = new_replicated_volumes.new_volume(name, claim, new_class(state), node)
+        volume = new_replicated_volumes.new_volume(name, claim, new_class(state), node, pool)
         if record.spec.size_bytes < requested_bytes(claim):
             volume.spec.capacity["storage"] = format_bytes(record.spec.size_bytes)
             # Without this mark, a new claim is not bound to a volume that is smaller than it requests.

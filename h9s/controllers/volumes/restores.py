@@ -15,7 +15,7 @@ from h9s._pb import api_pb2, meta_pb2, volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api.objects import is_controlled_by, new_controller_ref
 from h9s.api.stacks.stack_labels import STACK_LABEL
-from h9s.api.volumes import host_folders, snapshot_groups, snapshots, storage
+from h9s.api.volumes import host_folders, pools, snapshot_groups, snapshots, storage
 from h9s.api.volumes.snapshots import (
     BINDING,
     FROM_BACKUP,
@@ -144,6 +144,11 @@ def _begin(state: RestoreState, node: str, needed_bytes: int, *, may_replace: bo
     replicated_bytes = new_volumes.size_for(state, needed_bytes)  # 0 for a local volume
     is_replicated = replicated_bytes != 0
     is_in_place = may_replace and not is_replicated
+    pool = new_volumes.wanted_pool(state)
+    # The machine with the pool may be lost, and that must not keep the data from coming back on another one.
+    if not is_in_place and pool not in pools.of_node(state.around.nodes[node]):
+        pool = ""
+    state.around.require_pool(node, pool)
     return advance(
         restore,
         PREPARING if is_replicated else snapshots.UNPACKING,
@@ -152,6 +157,7 @@ def _begin(state: RestoreState, node: str, needed_bytes: int, *, may_replace: bo
         claim_uid=claim.metadata.uid,
         snapshot_uid=state.snapshot.metadata.uid if state.snapshot else "",
         replicated_bytes=replicated_bytes,
+        pool=pool,
     )
 
 

@@ -14,7 +14,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api import conditions
 from h9s.api.cluster import releases
-from h9s.api.volumes import host_folders, replication, snapshot_groups, snapshots, storage
+from h9s.api.volumes import host_folders, pools, replication, snapshot_groups, snapshots, storage
 from h9s.client import operations
 from h9s.client.informer import Collection, Key, key_of
 from h9s.controllers.cluster import Cluster
@@ -74,6 +74,20 @@ class Surroundings:
         for problem in filter(None, map(self.node_problem, names)):
             raise RefusedError(problem)
 
+    @property
+    def pool(self) -> str:
+        """The pool of the claim's volume."""
+        return "" if self.volume is None else pools.of_volume(self.volume)
+
+    def require_pool(self, node: str, pool: str, *, has_room: bool = False) -> None:
+        """Raise RefusedError unless an existing node can use this pool. With `has_room`, it must also be able
+        to take a new volume."""
+        if unknown := pools.unknown(self.nodes.values(), pool):
+            raise RefusedError(unknown)
+        own = pools.of_node(self.nodes[node])
+        if why := pools.obstacle(own, pool) if has_room else pools.problem(own, pool):
+            raise RefusedError(f"node {node!r}: {why}")
+
     def volume_node(self, claim_name: str) -> str:
         """Return the node of the claim's volume. Raises RefusedError unless the claim is bound to a
         local-path volume, a replicated volume or a host folder."""
@@ -132,6 +146,8 @@ def started(snapshot: ClaimSnapshot, around: Surroundings) -> ClaimSnapshot:
     status = taking.status
     status.node_name = around.volume_node(snapshot.spec.claim_name)
     around.require_nodes(status.node_name)
+    status.pool = around.pool
+    around.require_pool(status.node_name, status.pool)
     assert around.claim is not None
     spec = around.claim.spec
     status.volume_name = spec.volume_name

@@ -29,7 +29,7 @@ from h9s.kubelet.kernel.remove_tree import remove_tree
 from h9s.kubelet.volume_snapshots import archives
 from h9s.kubelet.volume_snapshots.captures import Captures, FreezeLimitError
 from h9s.kubelet.volume_snapshots.jobs import Jobs
-from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+from h9s.kubelet.volume_snapshots.stores import PoolStores
 from h9s.kubelet.volumes.nfs import Export
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.programs.runner import run_program
@@ -51,7 +51,7 @@ class NodeStorage:
     """The parts of a howbelet that have data."""
 
     context: NodeContext
-    store: VolumeSnapshotStore
+    stores: PoolStores
     captures: Captures
     volumes: VolumeManager
     images: LoadedImages
@@ -63,10 +63,11 @@ class NodeStorage:
 
     async def start(self) -> None:
         """Remove what a crash has left, and let jobs begin."""
-        try:
-            await _remove(self.store.scratch)
-        except OSError as error:
-            logger.warning("%s will be removed by the next trial restore: %s", self.store.scratch, error)
+        for store in await in_thread(self.stores.usable):
+            try:
+                await _remove(store.scratch)
+            except OSError as error:
+                logger.warning("%s will be removed by the next trial restore: %s", store.scratch, error)
         self.is_started.set()
 
 
@@ -263,8 +264,8 @@ class Transfers:
         )
         try:
             while not (await asyncio.wait([restoring], timeout=_SPACE_CHECK_SECONDS))[0]:
-                if folder.is_relative_to(self._node.store.root):
-                    await self._node.captures.require_room()
+                if (store := self._node.stores.containing(folder)) is not None:
+                    await self._node.captures.require_room(store)
             restoring.result()
         finally:
             await cancel_and_wait(restoring)
@@ -277,8 +278,9 @@ class Transfers:
 
     @asynccontextmanager
     async def _scratch(self, place: Path | None = None) -> AsyncIterator[Path]:
-        """Yield an empty folder below `place`, which only root can enter. One job at a time uses a place."""
-        home = await in_thread(self._node.store.make_scratch) if place is None else place
+        """Yield an empty folder below `place`, which only root can enter. The default place is in the pool
+        with the most room. One job at a time uses a place."""
+        home = place or await in_thread((await in_thread(self._node.stores.roomiest)).make_scratch)
         async with self._node.scratch_locks.setdefault(home, asyncio.Lock()):
             await _remove(home)
             await in_thread(partial(home.mkdir, 0o700, exist_ok=True))
@@ -303,7 +305,9 @@ class Transfers:
         elif path := source.host_path.path or source.local.path:
             # restic would store a link, and not what it leads to.
             folder = await asyncio.to_thread(Path(path).resolve)
-            if await asyncio.to_thread(_has_keys, folder, self._node.context.data_dir, self._node.store.root):
+            if await asyncio.to_thread(
+                _has_keys, folder, self._node.context.data_dir, self._node.stores.default.root
+            ):
                 raise RefusedError(f"{folder} has keys of the cluster, which other nodes must not read")
             yield folder
         else:
@@ -324,6 +328,8 @@ class Transfers:
         volume, _ = await context.client.look_up(PersistentVolume, part.volume_name)
         if volume is None or volume.metadata.HasField("deletion_timestamp"):
             raise RefusedError(f"the volume of {backups.part_name(part)} was deleted in the meantime")
+        # This raises an error if the volume's pool is not mounted.
+        await in_thread(self._node.stores.of_volume, volume)
         path = volume.spec.local.path
         # `part.files` is the count of the last backup, in which the folder itself is one file. So a missing
         # folder is an error here only if it had files then.

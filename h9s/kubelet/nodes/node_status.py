@@ -21,7 +21,7 @@ from h9s.api.nodes import scrape_ports
 from h9s.api.nodes.devices import GPU, UNLIMITED_GPU_SHARING
 from h9s.api.nodes.released_clients import DECLARED_FEATURES
 from h9s.api.stacks import updates
-from h9s.api.volumes import snapshots, storage
+from h9s.api.volumes import pools, snapshots, storage
 from h9s.client.retry import is_retriable
 from h9s.concurrency.time_limit import is_set_within
 from h9s.errors import (
@@ -52,6 +52,8 @@ _MAX_PODS = 110
 _RETRY_SECONDS = 1.0
 #: How long a starting node waits for its pod network before it reports that there is none.
 _NETWORK_SECONDS = 2.0
+#: These conditions are added to the Node only once there has been a problem.
+_NOT_WORTH_ADDING = ((RUNTIME_READY, "True"), (pools.CONDITION, "False"))
 
 
 def allocatable(capacity: Allocatable, policy: EvictionPolicy) -> Allocatable:
@@ -97,6 +99,8 @@ def node_status(
             architecture=info.architecture,
         ),
     )
+    if settings.pools:
+        status.declared_features.append(pools.NODE_FEATURE)
     if settings.external_address:
         status.addresses.add(type="ExternalIP", address=settings.external_address)
     status.daemon_endpoints.kubelet_endpoint.port = settings.port
@@ -251,7 +255,9 @@ class NodeStatusManager:
         stored = node.metadata
         has_labels = labels.items() <= dict(stored.labels).items()
         has_annotations = annotations.items() <= dict(stored.annotations).items()
-        if not (has_labels and has_annotations):
+        has_former_pools = pools.NODE_POOLS in stored.annotations and not self._settings.pools
+        if has_former_pools or not (has_labels and has_annotations):
+            stored.annotations.pop(pools.NODE_POOLS, "")
             stored.labels.update(labels)
             stored.annotations.update(annotations)
             node = await self._client.update(node)
@@ -269,8 +275,7 @@ class NodeStatusManager:
             conditions.set_condition(wanted.conditions, condition, timestamp(self._clock.wall()))
         for condition in (each for report in self.reporters for each in report()):
             is_known = conditions.get(wanted.conditions, condition.type) is not None
-            # RuntimeReady is added to the Node only once the runtime has had a problem.
-            if is_known or (condition.type, condition.status) != (RUNTIME_READY, "True"):
+            if is_known or (condition.type, condition.status) not in _NOT_WORTH_ADDING:
                 conditions.set_condition(wanted.conditions, condition, timestamp(self._clock.wall()))
         if node.status != wanted:
             node.status.CopyFrom(wanted)

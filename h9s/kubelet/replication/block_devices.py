@@ -41,6 +41,8 @@ RUN = Path("/run/h9s-replication")
 LOOPS = RUN / "loops"
 _BLOCK = Path("/sys/block")
 _SECTOR = 512
+#: So many parts at the end of a copy's folder are named by h9s: `h9s-NODE/replicated/copies/VOLUME.ID`.
+_OWN_PARTS = 4
 #: The time limit for what takes longer with a volume's size, or with what its pods have left to write.
 _LONG_SECONDS = 3600.0
 #: With sectors of 4 KiB, direct I/O works on every disk.
@@ -92,7 +94,7 @@ class DeviceStack:
         self.resource = drbd.PREFIX + volume
         self.minor = minor
         self.device = f"/dev/drbd{minor}"
-        self.snapshot_point = store.root / "snapshots" / volume
+        self.snapshot_point = store.home / "snapshots" / volume
         #: Held while a table changes. The caller holds it to add, start, mount or check a snapshot.
         self.changing = asyncio.Lock()
         #: Why the last snapshot was removed. It is "" from `add_snapshot` until the next removal.
@@ -338,7 +340,10 @@ class DeviceStack:
 def loops_in(folder: Path) -> dict[str, str]:
     """Return the names of the folder's files, even deleted ones, by their loop devices."""
     paths = {name: Path(text.removesuffix(" (deleted)")) for name, text in _read("loop", "loop/backing_file")}
-    return {f"/dev/{name}": path.name for name, path in paths.items() if path.parent == folder}
+    # Only the ends of the paths are compared: once a disk is unmounted lazily, the kernel leaves out where it
+    # was mounted.
+    end = folder.parts[-_OWN_PARTS:]
+    return {f"/dev/{name}": it.name for name, it in paths.items() if it.parent.parts[-_OWN_PARTS:] == end}
 
 
 def _read(prefix: str, attribute: str) -> list[tuple[str, str]]:

@@ -90,6 +90,9 @@ def decide(seen: Observed, group: Sequence[Observed] = ()) -> Action:
     a step runs for one of its records.
     """
     stored, record = seen.stored, seen.record
+    # A copy whose disk is not mounted must neither be reported as missing nor be created anew.
+    if seen.lacks_disk and seen.attachment is None:
+        return None if seen.is_leaving or stored is None else Step.FIND_DISK
     # A record from a backup is of no use to any node until the copies have reported. So the report comes
     # first, also on a machine that shuts down.
     if stored is not None and stored.status.restored and (commit := _report_memory(seen, stored)):
@@ -317,6 +320,8 @@ def _is_irreplaceable(seen: Observed, record: ReplicatedVolume) -> bool:
 
 def damage_of(seen: Observed) -> str:
     """Return what is wrong with the files of a copy that should exist, or "" if nothing is."""
+    if seen.lacks_disk and seen.attachment is None:
+        return ""
     return seen.damage or ("its files are missing" if seen.files is None else "")
 
 

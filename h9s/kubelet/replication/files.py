@@ -14,6 +14,9 @@ A CopyNote has the copy's id, its private key, and the last record that the node
 While a volume has a snapshot, `snapshot-*` beside `data` is its store, which gets the old content of each
 block that changes. The snapshot is mounted at `replicated/snapshots/VOLUME`.
 
+A further pool has `replicated/copies` and `replicated/set-aside` in its own directory. All else is only in
+the data directory.
+
 All methods block, and raise OSError.
 """
 
@@ -28,7 +31,7 @@ import shutil
 import struct
 import threading
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -38,8 +41,9 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
 from h9s.api.volumes.replication import Offer
 from h9s.errors import DiskFullError
-from h9s.files import presence
+from h9s.files import disk_space, presence
 from h9s.files.durable import PRIVATE, sync_paths
+from h9s.kubelet.kernel import pool_disks
 
 #: The name of a copy's ext4 image, and of the subfolder in it that pods get. They do not get the top folder,
 #: because some databases refuse to start in a folder that contains `lost+found`.
@@ -83,12 +87,23 @@ class Superblock(NamedTuple):
 
 
 class CopyFiles:
-    """The files of all copies on one node. Nothing is created before it is needed."""
+    """The files of all copies in one pool of a node. Nothing is created before it is needed."""
 
-    def __init__(self, data_dir: Path, *, reserve: Callable[[int], int] = lambda _: 0) -> None:
-        """Create the object. `reserve` returns how many bytes copies leave free on a disk of the given
-        size."""
-        self.root = data_dir.resolve() / "replicated"
+    def __init__(
+        self,
+        data_dir: Path,
+        *,
+        reserve: Callable[[int], int] = lambda _: 0,
+        pool: str = "",
+        pool_directory: Path | None = None,
+    ) -> None:
+        """Create the object. `reserve` returns how many bytes copies leave free on a disk of the given size.
+        Without `pool` and its directory, this is the default pool."""
+        #: The folder in the data directory, which has the mount points for all pools.
+        self.home = data_dir.resolve() / "replicated"
+        #: The folder that has the copies.
+        self.root = self.home if pool_directory is None else pool_directory.resolve() / "replicated"
+        self.pool = pool
         self._reserve = reserve
         #: This lock keeps two copies from both taking the last room.
         self._allocating = threading.Lock()
@@ -102,7 +117,7 @@ class CopyFiles:
 
     def mount_point(self, volume: str) -> Path:
         """Return where the primary mounts the volume. The call does not block."""
-        return self.root / "mounts" / volume
+        return self.home / "mounts" / volume
 
     def notes(self) -> dict[Path, CopyNote | None]:
         """Return the note in each copy's folder. It is None if it cannot be read, or belongs in another
@@ -146,7 +161,7 @@ class CopyFiles:
         with self._allocating:
             missing = size_bytes - (0 if flags else (folder / DATA).stat().st_size)
             # `Offer` is used only for its check of the room, and for the words of the refusal.
-            if why := Offer(free_bytes=self.free_bytes() // MIB * MIB).obstacle(missing):
+            if why := Offer(free_bytes=self.free_bytes() // MIB * MIB, pool=self.pool).obstacle(missing):
                 raise OSError(errno.ENOSPC, why)
             # The metadata gets the size of DRBD's bitmap, rounded down to MiB, and 2 MiB more.
             _extend(folder / "meta", (size_bytes // _BITMAP_RATIO // MIB + 2) * MIB, flags)
@@ -159,7 +174,7 @@ class CopyFiles:
         with self._allocating:
             free = self.free_bytes() // MIB
             size_bytes = min(volume_bytes, max(free // 2 * MIB, _SMALLEST_STORE_BYTES))
-            why = Offer(free_bytes=free * MIB).obstacle(size_bytes)
+            why = Offer(free_bytes=free * MIB, pool=self.pool).obstacle(size_bytes)
             if not why:
                 try:
                     _extend(path, size_bytes, os.O_CREAT)
@@ -215,7 +230,7 @@ class CopyFiles:
     def skeleton(self) -> Path:
         """Return a folder with what a new file system contains. Any user may write there, as in a local
         volume."""
-        data = self.root / "skeleton" / DATA
+        data = self.home / "skeleton" / DATA
         data.mkdir(parents=True, exist_ok=True)
         data.chmod(0o777)
         return data.parent
@@ -228,6 +243,16 @@ class CopyFiles:
         if presence.exists(path):
             shutil.rmtree(path)
         return path
+
+
+def pool_stores(data_dir: Path, directories: Mapping[str, Path] | None = None) -> dict[str, CopyFiles]:
+    """Return the stores of the pools that a howbelet has used, and of those with these `directories`, but not
+    that of the default pool. The call blocks, and raises OSError."""
+    noted = {name: directory for directory, name in pool_disks.noted_directories(data_dir).items()}
+    return {
+        name: CopyFiles(data_dir, reserve=disk_space.reserve, pool=name, pool_directory=directory)
+        for name, directory in {**noted, **(directories or {})}.items()
+    }
 
 
 def _overwrite_in_place(folder: Path) -> None:

@@ -18,14 +18,16 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
+from h9s._pb.replication_pb2 import CopyNote
 from h9s.api.volumes import replication
 from h9s.api.volumes.replication import Offer
 from h9s.clock import system_random
 from h9s.concurrency.time_limit import is_set_within
 from h9s.files import presence
 from h9s.kubelet.context import NodeContext
+from h9s.kubelet.kernel import pool_disks
 from h9s.kubelet.replication import block_devices, drbd, fence_trial, fencing, firewall, support
-from h9s.kubelet.replication.files import MIB, CopyFiles
+from h9s.kubelet.replication.files import MIB, CopyFiles, pool_stores
 from h9s.kubelet.replication.initialization import Initializer
 from h9s.kubelet.replication.observed import Device, Paths, Step
 from h9s.kubelet.replication.rollbacks import RollbackCounter
@@ -37,8 +39,6 @@ from h9s.network.table_replacement import removal
 
 logger = logging.getLogger(__name__)
 
-#: The free room is announced with this many binary digits, so that the Node seldom changes.
-_ROOM_DIGITS = 6
 _RETRY_SECONDS = 2.0
 #: After a start, the trial of the fence handler is put off for this long, so that the machine's existing
 #: copies recover first. It runs earlier if a new copy needs its result.
@@ -65,6 +65,9 @@ class ReplicationHost:
         threshold = partial(context.settings.eviction.threshold, Signal.NODE_BYTES)
         # Copies leave twice the eviction threshold free: the second half is for logs and images.
         self._store = CopyFiles(context.data_dir, reserve=lambda capacity: 2 * threshold(capacity))
+        self._disks = pool_disks.PoolDisks(context.settings.pools, context.data_dir)
+        #: The stores of all pools that the node has, or has had.
+        self._stores = {"": self._store}
         #: What the node announces about itself: its room for copies, or why it can take none.
         self.offer = Offer("it was not set up by `h9s server` or `h9s agent`")
         #: Set once the machine has all that copies need.
@@ -93,10 +96,18 @@ class ReplicationHost:
         #: What the last trial of the fence handler has found, and what `fencing.can_start` said then.
         self._fence_problem, self._could_start = "", False
 
-    def new_copy(self, volume: str) -> LocalCopy:
+    def new_copy(self, volume: str, pool: str = "") -> LocalCopy:
         """Return the place for a copy of this volume."""
         self._has_copies.set()
-        return LocalCopy(volume, self._store, rng=self._context.client.rng, kill=self._kill)
+        store, disks = self._stores.get(pool), self._disks
+        if store is None:
+            # The node has never had this pool, so the copy does not get past `Step.FIND_DISK`.
+            store, disks = CopyFiles(self._context.data_dir, pool=pool), pool_disks.NO_POOLS
+        return LocalCopy(volume, store, rng=self._context.client.rng, kill=self._kill, disks=disks)
+
+    def _usable_stores(self) -> list[CopyFiles]:
+        """Return the stores whose disks are there. The call blocks."""
+        return [store for pool, store in self._stores.items() if not self._disks.problem(pool)]
 
     def devices(self) -> Mapping[int, Device]:
         """Return all of DRBD's devices as they are now."""
@@ -111,10 +122,17 @@ class ReplicationHost:
         if self._settings.fence_config is None:
             return {}
         try:
-            await asyncio.to_thread(self._store.clear_scratch)
+            self._stores |= await asyncio.to_thread(pool_stores, self._context.data_dir, self._settings.pools)
         except OSError as error:
-            logger.warning("an unfinished copy cannot be removed: %s", error)
-        found = await asyncio.to_thread(self._store.notes)
+            # The pools cannot be used then, but the copies in the default pool must go on.
+            logger.warning("the copies in pools cannot be taken up: %s", error)
+        found: dict[Path, CopyNote | None] = {}
+        for store in await asyncio.to_thread(self._usable_stores):
+            try:
+                await asyncio.to_thread(store.clear_scratch)
+            except OSError as error:
+                logger.warning("an unfinished copy cannot be removed: %s", error)
+            found |= await asyncio.to_thread(store.notes)
         # Of two copies of one volume, the one with the higher epoch counts.
         readable = sorted(filter(None, found.values()), key=lambda note: note.record.status.epoch)
         notes = {note.record.metadata.name: note for note in readable}
@@ -124,7 +142,9 @@ class ReplicationHost:
             if presence.exists(self._store.root)
             else {}
         )
-        copies = {name: self.new_copy(name) for name in notes.keys() | attached.keys()}
+        pools = {name: note.record.spec.pool for name, note in notes.items()}
+        pools |= {name: attachment.pool for name, attachment in attached.items()}
+        copies = {name: self.new_copy(name, pool) for name, pool in pools.items()}
         for name, copy in copies.items():
             await asyncio.to_thread(copy.take_up, notes.get(name), attached.get(name))
             try:
@@ -176,10 +196,11 @@ class ReplicationHost:
         elif step is Step.CONNECT and not await is_set_within(self._firewall_applied, 5 * _RETRY_SECONDS):
             raise drbd.StepError("its port is not protected by nftables: see the howbelet's log")
 
-    def needs_room_of_snapshots(self, size_bytes: int) -> bool:
-        """Return whether a copy can get this many more bytes only if snapshots are removed. The call blocks,
-        and raises OSError."""
-        return self._store.free_bytes() < size_bytes <= self._store.free_bytes(without_snapshots=True)
+    def needs_room_of_snapshots(self, size_bytes: int, pool: str = "") -> bool:
+        """Return whether a copy in the pool can get this many more bytes only if snapshots are removed. The
+        call blocks, and raises OSError."""
+        store = self._stores[pool]
+        return store.free_bytes() < size_bytes <= store.free_bytes(without_snapshots=True)
 
     def is_short_of_room(self) -> bool:
         """Return whether the disk has only its reserve, or less. The call blocks, and raises OSError."""
@@ -226,14 +247,12 @@ class ReplicationHost:
             free = self._store.free_bytes(without_snapshots=True) // MIB
         except OSError as error:
             return Offer(f"its disk cannot be measured: {error.strerror}")
-        # Round the free room down to its leading binary digits.
-        dropped = max(free.bit_length() - _ROOM_DIGITS, 0)
         foreign = sorted(
             each for each in drbd.minors() if each in replication.PORTS and each not in own_ports
         )
         folders = sorted(str(each) for each in (*self._unreadable, *unknown) if os.path.exists(each))
-        set_aside = tuple(map(str, self._store.folders_set_aside()))
-        room = (free >> dropped << dropped) * MIB
+        set_aside = tuple(str(each) for store in self._usable_stores() for each in store.folders_set_aside())
+        room = pool_disks.rounded_down(free) * MIB
         return Offer("", room, tuple(foreign), tuple(folders), set_aside=set_aside)
 
     def _has_helper_changed(self) -> bool:
@@ -309,18 +328,20 @@ async def detach_all(data_dir: Path) -> None:
     async def spare(_: Collection[str]) -> None:
         """Kill nothing, because no pod is left."""
 
+    stores = {"": store} | pool_stores(data_dir)
     for attachment in block_devices.attachments():
-        copy = LocalCopy(attachment.volume, store, rng=system_random(), kill=spare)
+        copy = LocalCopy(
+            attachment.volume, stores.get(attachment.pool, store), rng=system_random(), kill=spare
+        )
         copy.take_up(None, attachment)
         if copy.stack.state().is_frozen:
             await copy.depose()
         await copy.detach()
     # A howbelet that ends while it detaches leaves devices without an attachment.
-    for note in filter(None, store.notes().values()):
-        record = note.record
-        await block_devices.DeviceStack(
-            store, record.metadata.name, note.copy_id, record.spec.port
-        ).remove_devices()
+    for each in stores.values():
+        for note in filter(None, each.notes().values()):
+            name, port = note.record.metadata.name, note.record.spec.port
+            await block_devices.DeviceStack(each, name, note.copy_id, port).remove_devices()
     await fence_trial.clean_up()
     fencing.remove_helper(store.root)
     with closing(Nftables()) as nftables:

@@ -236,7 +236,7 @@ class ReplicationManager:
     async def give_way(self) -> bool:
         """Remove snapshots from a full disk before a pod is evicted. Return whether any went."""
         try:
-            return await self._remove_snapshots("pods", self._host.is_short_of_room)
+            return await self._remove_snapshots("pods", "", self._host.is_short_of_room)
         except (H9sError, OSError) as error:
             logger.warning("a snapshot cannot be removed: %s", error)
             return False
@@ -283,7 +283,7 @@ class ReplicationManager:
         assert record is not None
         name = record.metadata.name
         if name not in self._workers and self._is_named(new):
-            copy = self._host.new_copy(name)
+            copy = self._host.new_copy(name, record.spec.pool)
             self._workers[name] = VolumeWorker(copy, node=self._node, clock=self._context.clock)
         if name in self._workers or self._waiting:
             self._changed.set()
@@ -424,12 +424,16 @@ class ReplicationManager:
     async def _make_room(self, seen: Observed) -> None:
         assert seen.record is not None
         missing = seen.record.spec.size_bytes - (seen.files.size_bytes if seen.files else 0)
-        await self._remove_snapshots("a volume", lambda: self._host.needs_room_of_snapshots(missing))
+        pool = seen.record.spec.pool
+        await self._remove_snapshots(
+            "a volume", pool, lambda: self._host.needs_room_of_snapshots(missing, pool)
+        )
 
-    async def _remove_snapshots(self, for_whom: str, is_needed: Callable[[], bool]) -> bool:
-        """Remove snapshots for as long as `is_needed` asks for room. Return whether any was removed."""
+    async def _remove_snapshots(self, for_whom: str, pool: str, is_needed: Callable[[], bool]) -> bool:
+        """Remove a pool's snapshots for as long as `is_needed` asks for room. Return whether any went."""
         has_removed = False
-        for stack in [each.copy.stack for name, each in self._workers.items() if name in self._snapshots]:
+        copies = [each.copy for name, each in self._workers.items() if name in self._snapshots]
+        for stack in [each.stack for each in copies if each.pool == pool]:
             if not stack.why_no_snapshot and await asyncio.to_thread(is_needed):
                 await stack.remove_snapshot(f"{for_whom} needed its space on the node's disk")
                 has_removed = True

@@ -84,6 +84,8 @@ class Attachment:
     compared: tuple[int, ...] = ()
     #: The bytes a second that LIMIT_RATE has set for the present resync or comparison, or 0 if it has not.
     resync_rate: int = 0
+    #: The pool that has the copy's files.
+    pool: str = ""
 
 
 class Files(NamedTuple):
@@ -119,6 +121,8 @@ class Observed:
     files: Files | None = None
     #: What is wrong with the files.
     damage: str = ""
+    #: Whether the disk of the copy's pool has yet to be found. Until then, `files` says nothing.
+    lacks_disk: bool = False
     attachment: Attachment | None = None
     device: Device = field(default_factory=Device)
     is_mounted: bool = False
@@ -161,6 +165,8 @@ class Observed:
 class Step(enum.Enum):
     """What a node does to a copy. Each may fail or be interrupted. The value completes "cannot ..."."""
 
+    #: Looks for the copy's files in its pool, and fails while that is not mounted.
+    FIND_DISK = "reach the copy"
     CREATE = "create the copy"
     SAVE_NOTE = "write the copy's note"
     GROW_FILE = "enlarge the copy"

@@ -16,6 +16,7 @@ from typing import Any
 
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
 from h9s.api.volumes.replication import CURRENT, copy_on, peer_of
+from h9s.kubelet.kernel.pool_disks import NO_POOLS, PoolDisks
 from h9s.kubelet.replication import decide, drbd, fencing, files, metadata, upkeep
 from h9s.kubelet.replication.block_devices import DeviceStack, remove_attachment, save_attachment
 from h9s.kubelet.replication.drbd import StepError, run
@@ -24,6 +25,8 @@ from h9s.kubelet.replication.observed import Attachment, Files, Observed, Step, 
 
 #: The prefix of a volume's users that are jobs of the howbelet. All other users are the uids of pods.
 JOB = "job-"
+#: These steps would take files that are out of reach for deleted ones.
+_NEED_DISK = (Step.CREATE, Step.SAVE_NOTE, Step.GROW_FILE, Step.REMOVE, Step.ATTACH)
 #: The steps that are one command of drbdsetup.
 _COMMANDS = {
     Step.PAUSE_RESYNC: ("pause-sync",),
@@ -45,8 +48,14 @@ class LocalCopy:
         *,
         rng: random.Random,
         kill: Callable[[Collection[str]], Awaitable[None]],
+        disks: PoolDisks = NO_POOLS,
     ) -> None:
-        """`kill` kills the pods with the given uids, as `VolumeUsers.kill` does."""
+        """`store` is that of the volume's pool. `kill` kills the pods with the given uids, as
+        `VolumeUsers.kill` does."""
+        self._disks = disks
+        self.pool = store.pool
+        #: See `Observed.lacks_disk`.
+        self.lacks_disk = bool(store.pool)
         self._volume, self._store, self._rng, self._kill = volume, store, rng, kill
         self._note = CopyNote()
         self._write_error = ""
@@ -75,11 +84,30 @@ class LocalCopy:
             self.stack = DeviceStack(self._store, self._volume, note.copy_id, note.record.spec.port)
             self._note, self._write_error, self.damage = note, "", files.damage(self.stack.folder)
             self.files = Files(note.copy_id, files.public_key(note), note.record, self.stack.copy_bytes())
+            self.lacks_disk = False
+
+    def _require_disk(self) -> None:
+        """Raise StepError unless the disk of the copy's pool is there. The call blocks."""
+        if why := self._disks.problem(self.pool):
+            self.lacks_disk = True
+            raise StepError(why)
+
+    def _find_disk(self) -> None:
+        """Take up the copy that the pool has, if any. This is `Step.FIND_DISK`, and blocks."""
+        self._require_disk()
+        notes = [it for it in self._store.notes().values() if it and it.record.metadata.name == self._volume]
+        self.files, self.damage = None, ""
+        self.take_up(max(notes, key=lambda each: each.record.status.epoch, default=None))
+        self.lacks_disk = False
 
     def examine(self) -> tuple[str, bool]:
         """Return what `damage` and `needs_repair` should be. The call blocks."""
         damage = ""
-        if self.files is not None:
+        if why := self._disks.problem(self.pool):
+            # For a copy in use, this is like any other failure of its disk.
+            self.lacks_disk = True
+            damage = why if self.attachment is not None else ""
+        elif self.files is not None:
             damage = files.damage(self.stack.folder) or self._write_error
         return damage, self.is_mounted and self.stack.has_errors()
 
@@ -94,7 +122,11 @@ class LocalCopy:
         """Carry out one step on the copy. Raises H9sError and OSError."""
         record = seen.record or ReplicatedVolume()
         stack = self.stack
+        if self.pool and step in _NEED_DISK:
+            await asyncio.to_thread(self._require_disk)
         match step:
+            case Step.FIND_DISK:
+                await asyncio.to_thread(self._find_disk)
             case Step.CREATE:
                 try:
                     await self._create(record, seen.node)
@@ -230,7 +262,7 @@ class LocalCopy:
         await self.stack.attach(rate)
         await self._measure()
         name = f"{self._rng.getrandbits(64):016x}"
-        attachment = Attachment(name, self._volume, copy_id, self.stack.minor)
+        attachment = Attachment(name, self._volume, copy_id, self.stack.minor, pool=self.pool)
         save_attachment(attachment)
         self.attachment = attachment
 

@@ -144,6 +144,7 @@ class VolumeWorker:
             is_listed=is_listed,
             files=copy.files,
             damage=copy.damage,
+            lacks_disk=copy.lacks_disk,
             attachment=attachment,
             device=device,
             is_mounted=copy.is_mounted,

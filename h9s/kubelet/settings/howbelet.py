@@ -57,6 +57,8 @@ class HowbeletSettings:
     unhealthy_seconds: float = 20.0
     node_refresh_seconds: float = 60.0
     local_path_directory: str = ""
+    #: The node's directories in its pools, by the names of the pools.
+    pools: Mapping[str, Path] = field(default_factory=dict)
     #: The client configuration for DRBD's handler. If it is None, the node takes no copies of replicated
     #: volumes.
     fence_config: Path | None = None

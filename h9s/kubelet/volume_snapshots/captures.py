@@ -32,6 +32,7 @@ from h9s.kubelet.settings.eviction import Signal
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.claim_users import FreezeLimitError as FreezeLimitError
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+from h9s.kubelet.volume_snapshots.stores import PoolStores
 from h9s.kubelet.volumes import local_path
 from h9s.programs.runner import running
 from h9s.syntax.quantity import format_bytes
@@ -45,6 +46,8 @@ _SWEEP_SECONDS = 10.0
 SHORT_PASS_SECONDS = 1.0
 #: Staging copies leave this multiple of the eviction thresholds free.
 _HEADROOM = 1.25
+#: In a pool, they leave one in so many inodes free.
+_INODE_DIVISOR = 20
 #: How long an eviction waits for a capture to end.
 _GIVE_WAY_SECONDS = 30.0
 
@@ -85,8 +88,16 @@ class Capture:
 class Copier:
     """The process that works on one staging copy."""
 
-    def __init__(self, name: str, process: asyncio.subprocess.Process, reserve: staging.Reserve) -> None:
+    def __init__(
+        self,
+        name: str,
+        process: asyncio.subprocess.Process,
+        reserve: staging.Reserve,
+        store: VolumeSnapshotStore,
+    ) -> None:
         self._name, self._process, self._reserve = name, process, reserve
+        #: The store that has the staging copy.
+        self.store = store
 
     def begin(self, command: str) -> None:
         """Begin a pass. `command` is `staging.RUNNING` while the pods run, or `staging.FROZEN`."""
@@ -119,6 +130,8 @@ class StagedVolume:
     block snapshot."""
 
     source: Copier | BlockSnapshot
+    #: The store of the volume's pool.
+    store: VolumeSnapshotStore
     #: The staging copy of a local volume.
     content: Path | None = None
 
@@ -136,7 +149,7 @@ class Captures:
     def __init__(
         self,
         context: NodeContext,
-        store: VolumeSnapshotStore,
+        stores: PoolStores,
         users: ClaimUsers,
         replicated: BlockSnapshots,
         *,
@@ -145,11 +158,11 @@ class Captures:
         """Create the object. `is_gone` returns whether the node is known to have no local volume of a
         name."""
         self._clock, self._policy = context.clock, context.settings.eviction
-        self._store, self._users, self._replicated, self._is_gone = store, users, replicated, is_gone
+        self._stores, self._users, self._replicated, self._is_gone = stores, users, replicated, is_gone
         #: The lock of a staging copy, by its name, is held while the copy is used or removed.
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        #: For each staging copy in use: what ends its capture, and what tells that it has ended.
-        self._in_use: dict[asyncio.Timeout, asyncio.Event] = {}
+        #: For each staging copy in use: what ends its capture, what tells that it has ended, and its pool.
+        self._in_use: dict[asyncio.Timeout, tuple[asyncio.Event, str]] = {}
         self._dropping = asyncio.Lock()
 
     @asynccontextmanager
@@ -181,7 +194,7 @@ class Captures:
             async with AsyncExitStack() as processes:
                 for name, volume in by_name.items():
                     if not replication.is_replicated(volume):
-                        home = await stack.enter_async_context(self._home(name, keep=keep))
+                        home = await stack.enter_async_context(self._home(volume, keep=keep))
                         folders[name] = home / "content"
                         copiers.append(await self._start(processes, volume, home, for_archive=for_archive))
                 began = self._clock.monotonic()
@@ -212,14 +225,15 @@ class Captures:
         of their names. Raises as `taken` does.
         """
         name = volume.metadata.name
+        store = await in_thread(self._stores.of_volume, volume)
         if replication.is_replicated(volume):
             async with self._replicated.block_snapshot(name) as block:
-                yield StagedVolume(block)
+                yield StagedVolume(block, store)
             return
-        async with self._home(name, keep=False) as home, AsyncExitStack() as processes:
+        async with self._home(volume, keep=False) as home, AsyncExitStack() as processes:
             copier = await self._start(processes, volume, home, for_archive=True)
             await self._copy_ahead([copier])
-            yield StagedVolume(copier, home / "content")
+            yield StagedVolume(copier, store, home / "content")
 
     async def catch_up(self, volumes: Sequence[StagedVolume]) -> None:
         """Copy or sync what has changed since the volumes were staged, which leaves less for `take`."""
@@ -243,7 +257,7 @@ class Captures:
             try:
                 await copier.end()
             except DiskFullError:
-                if not await self.drop_kept():
+                if not await self.drop_kept(copier.store):
                     raise
                 copier.begin(staging.RUNNING)
                 await copier.end()
@@ -260,33 +274,33 @@ class Captures:
     async def _start(
         self, stack: AsyncExitStack, volume: PersistentVolume, home: Path, *, for_archive: bool
     ) -> Copier:
-        source = await in_thread(local_path.directory_to_read, volume, self._store.root)
-        reserve = await in_thread(self._reserve)
+        store = await in_thread(self._stores.of_volume, volume)
+        source = await in_thread(local_path.directory_to_read, volume, store.root)
+        reserve = await in_thread(self._reserve, store)
         arguments = map(str, (source, home, *reserve, int(for_archive)))
         program = running(sys.executable, "-P", "-m", staging.__name__, *arguments, stdin=PIPE, stdout=PIPE)
         process = await stack.enter_async_context(program)
-        return Copier(volume.metadata.name, process, reserve)
+        return Copier(volume.metadata.name, process, reserve, store)
 
     @asynccontextmanager
-    async def _home(self, volume: str, *, keep: bool) -> AsyncIterator[Path]:
+    async def _home(self, volume: PersistentVolume, *, keep: bool) -> AsyncIterator[Path]:
         """Lock and yield the directory of the volume's staging copy. `give_way` can end the block, which then
         raises DiskFullError."""
         # A copy that is not kept gets a name that no volume can have. So if a crash leaves it behind, the
         # sweep takes it for the copy of a deleted volume, and removes it.
-        name = volume if keep else f"{volume}~"
+        name = volume.metadata.name if keep else f"{volume.metadata.name}~"
+        store = await in_thread(self._stores.of_volume, volume)
         async with self._locks.setdefault(name, asyncio.Lock()):
-            home = await in_thread(self._store.staging_copy, name)
+            home = await in_thread(store.staging_copy, name)
             ended = asyncio.Event()
             try:
                 async with time_limit(None) as limit:
-                    self._in_use[limit] = ended
+                    self._in_use[limit] = ended, store.pool
                     yield home
             except TimeoutError:
                 if limit.expired():
-                    message = (
-                        f"the disk ran low on space, so the staging copy of volume {volume!r} was removed"
-                    )
-                    raise DiskFullError(message) from None
+                    copy = f"the staging copy of volume {volume.metadata.name!r}"
+                    raise DiskFullError(f"the disk ran low on space, so {copy} was removed") from None
                 raise
             finally:
                 del self._in_use[limit]
@@ -296,9 +310,12 @@ class Captures:
                 finally:
                     ended.set()
 
-    def _reserve(self) -> staging.Reserve:
-        disk = os.statvfs(self._store.root)
+    def _reserve(self, store: VolumeSnapshotStore) -> staging.Reserve:
+        disk = os.statvfs(store.root)
         size = disk.f_blocks * disk.f_frsize
+        # No pod is evicted because of a pool, but staging copies must go before it counts as full.
+        if store.pool:
+            return staging.Reserve(int(disk_space.reserve(size) * _HEADROOM), disk.f_files // _INODE_DIVISOR)
         space = max(self._policy.threshold(each, size) for each in (Signal.NODE_BYTES, Signal.IMAGE_BYTES))
         inodes = max(
             self._policy.threshold(each, disk.f_files) for each in (Signal.NODE_INODES, Signal.IMAGE_INODES)
@@ -317,19 +334,27 @@ class Captures:
             await asyncio.sleep(_SWEEP_SECONDS)
 
     async def sweep(self) -> bool:
+        """Sweep the stores of all pools. Return whether any copy was removed. Raises OSError."""
+        return any([await self._sweep(each) for each in await in_thread(self._stores.usable)])
+
+    async def _sweep(self, store: VolumeSnapshotStore) -> bool:
         """Remove the kept copies that were not used for long or whose volume is gone, and further ones while
         the disk is short. Return whether any was removed. Raises OSError."""
         oldest = self._clock.wall() - _UNUSED_SECONDS
-        return await self.drop_kept(lambda name, used: used < oldest or self._is_gone(name))
+        return await self.drop_kept(store, lambda name, used: used < oldest or self._is_gone(name))
 
-    async def drop_kept(self, is_needless: Callable[[str, float], bool] = lambda *_: True) -> bool:
-        """Remove copies that are not in use: the needless ones, by their names and times of last use, and
-        others while the disk is short. Return whether any went. Raises OSError."""
+    async def drop_kept(
+        self, store: VolumeSnapshotStore, is_needless: Callable[[str, float], bool] = lambda *_: True
+    ) -> bool:
+        """Remove a store's copies that are not in use: the needless ones, by their names and times of last
+        use, and others while the disk is short. Return whether any went. Raises OSError."""
         has_dropped = False
         async with self._dropping:
-            for used, home in await in_thread(self._store.staging_copies):
+            for used, home in await in_thread(store.staging_copies):
                 lock = self._locks.setdefault(home.name, asyncio.Lock())
-                if (is_needless(home.name, used) or await in_thread(self._is_short)) and not lock.locked():
+                if (
+                    is_needless(home.name, used) or await in_thread(self._is_short, store)
+                ) and not lock.locked():
                     async with lock:
                         logger.info("removing the staging copy %s", home)
                         has_dropped |= await _remove(home)
@@ -338,34 +363,38 @@ class Captures:
     async def give_way(self) -> bool:
         """Free the disk before a pod is evicted, if need be by ending captures. Return whether any copy went.
         Raises OSError."""
-        was_dropping = self._dropping.locked()
-        has_dropped = await self.sweep() or was_dropping
-        if not self._in_use or not await in_thread(self._is_short):
+        store, was_dropping = self._stores.default, self._dropping.locked()
+        has_dropped = await self._sweep(store) or was_dropping
+        # Captures in other pools take no room on the disk that pods are evicted for.
+        captures = [(limit, ended) for limit, (ended, pool) in self._in_use.items() if not pool]
+        if not captures or not await in_thread(self._is_short, store):
             return has_dropped
         # Captures are ended one at a time, because one with several copies must be cancelled only once.
-        for limit, ended in list(self._in_use.items()):
+        for limit, ended in captures:
             if limit in self._in_use and not limit.expired():
                 # A deadline in the past cancels the block of `_home` at once.
                 limit.reschedule(0)
             await is_set_within(ended, _GIVE_WAY_SECONDS)
-        await self.sweep()
+        await self._sweep(store)
         return True
 
-    async def require_room(self) -> None:
-        """Raise DiskFullError if the disk of the volumes is short even without the kept copies."""
-        if await in_thread(self._is_short):
-            await self.sweep()
-            if await in_thread(self._is_short):
-                raise DiskFullError("its disk is too full")
+    async def require_room(self, store: VolumeSnapshotStore) -> None:
+        """Raise DiskFullError if the store's disk is short even without the kept copies."""
+        if await in_thread(self._is_short, store):
+            await self._sweep(store)
+            if await in_thread(self._is_short, store):
+                raise DiskFullError(
+                    f"its pool {store.pool} is too full" if store.pool else "its disk is too full"
+                )
 
-    async def is_short(self, more_bytes: int = 0) -> bool:
-        """Return whether the disk would have less free than staging copies must leave, after writing
+    async def is_short(self, store: VolumeSnapshotStore, more_bytes: int = 0) -> bool:
+        """Return whether the store's disk would have less free than staging copies must leave, after writing
         `more_bytes`. Raises OSError."""
-        await in_thread(self._store.make_root)
-        return await in_thread(self._is_short, more_bytes)
+        await in_thread(store.make_root)
+        return await in_thread(self._is_short, store, more_bytes)
 
-    def _is_short(self, more_bytes: int = 0) -> bool:
-        return not self._reserve().is_left(self._store.root, more_bytes)
+    def _is_short(self, store: VolumeSnapshotStore, more_bytes: int = 0) -> bool:
+        return not self._reserve(store).is_left(store.root, more_bytes)
 
 
 async def _remove(home: Path) -> bool:

@@ -22,6 +22,7 @@ from h9s.concurrency.periods import until_next
 from h9s.concurrency.threads import in_thread
 from h9s.errors import H9sError, NotFoundError
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+from h9s.kubelet.volume_snapshots.stores import PoolStores
 
 logger = logging.getLogger(__name__)
 
@@ -29,55 +30,62 @@ _CHECK_SECONDS = 10.0
 
 
 class ExpendableCheckpoints:
-    """The archives on one node that may go. `is_short` returns whether its disk would run low with so many
-    more bytes."""
+    """The archives on one node that may go. `is_short` returns whether the disk of a store would run low
+    with so many more bytes."""
 
     def __init__(
         self,
         client: Client,
-        store: VolumeSnapshotStore,
+        stores: PoolStores,
         groups: Collection[SnapshotGroup],
         members: Collection[ClaimSnapshot],
         restores: Collection[ClaimRestore],
-        is_short: Callable[[int], Awaitable[bool]],
+        is_short: Callable[[VolumeSnapshotStore, int], Awaitable[bool]],
     ) -> None:
-        self._client, self._store, self._is_short = client, store, is_short
+        self._client, self._stores, self._is_short = client, stores, is_short
         self._groups, self._snapshots, self._restores = groups, members, restores
         #: The groups whose archives were removed, and whose objects have yet to be deleted. The disk is freed
         #: first, because an apiserver on it may need the room for the deletion.
         self._gutted: list[SnapshotGroup] = []
 
     async def run(self) -> NoReturn:
-        """Watch the disk, and delete the groups whose archives were removed, until cancelled."""
+        """Watch the disks, and delete the groups whose archives were removed, until cancelled."""
         while True:
             try:
-                await self.give_way()
+                # Most nodes have no checkpoint, and need not look at their disks.
+                for store in await in_thread(self._stores.usable) if self._candidates() else ():
+                    await self._free(store)
                 await self.delete_gutted()
             except (H9sError, OSError) as error:
                 logger.warning("a checkpoint cannot be removed yet: %s", error)
             await asyncio.sleep(until_next(_CHECK_SECONDS, now=self._client.clock.wall()))
 
     async def give_way(self) -> bool:
-        """Remove checkpoints while the disk is short, and return whether any went. Raises OSError."""
+        """Free the disk of the default pool before a pod is evicted. Return whether any checkpoint went.
+        Raises OSError."""
+        return await self._free(self._stores.default)
+
+    async def _free(self, store: VolumeSnapshotStore) -> bool:
+        """Remove checkpoints while the store's disk is short, and return whether any went."""
         has_removed = False
         for group in self._candidates():
-            if await self._is_short(0):
-                has_removed |= await self._remove(group)
+            if await self._is_short(store, 0):
+                has_removed |= await self._remove(group, store)
         return has_removed
 
-    async def make_room(self, size_bytes: int, new: SnapshotGroup) -> None:
-        """Remove earlier checkpoints of a new one's stack, if that makes room for so many bytes. Raises
-        OSError."""
+    async def make_room(self, store: VolumeSnapshotStore, size_bytes: int, new: SnapshotGroup) -> None:
+        """Remove earlier checkpoints of a new one's stack, if that makes room for so many bytes in the store.
+        Raises OSError."""
         own = [each for each in self._candidates() if _stack_of(each) == _stack_of(new)]
-        if not own or await self._is_short(size_bytes - sum(map(snapshot_groups.size_of, own))):
+        if not own or await self._is_short(store, size_bytes - sum(map(snapshot_groups.size_of, own))):
             return
         for group in own:
-            if await self._is_short(size_bytes):
-                await self._remove(group)
+            if await self._is_short(store, size_bytes):
+                await self._remove(group, store)
 
-    async def _remove(self, group: SnapshotGroup) -> bool:
-        """Remove this node's archives of a checkpoint, and return whether it had any."""
-        if not await in_thread(_unlink, self._archives_of(group)):
+    async def _remove(self, group: SnapshotGroup, store: VolumeSnapshotStore) -> bool:
+        """Remove a store's archives of a checkpoint, and return whether it had any."""
+        if not await in_thread(_unlink, self._archives_of(group, store)):
             return False
         logger.warning("removed checkpoint %s/%s, because the disk has no room", *key_of(group))
         self._gutted.append(group)
@@ -94,13 +102,13 @@ class ExpendableCheckpoints:
         ]
         return sorted(expendable, key=lambda each: each.status.taken_time.seconds)
 
-    def _archives_of(self, group: SnapshotGroup) -> list[Path]:
+    def _archives_of(self, group: SnapshotGroup, store: VolumeSnapshotStore) -> list[Path]:
         paths = []
         for snapshot in self._snapshots.items():
             owner = controller_of(snapshot)
             is_own = snapshot.metadata.namespace == group.metadata.namespace
             if is_own and owner is not None and owner.uid == group.metadata.uid:
-                paths.append(self._store.archive(snapshot.metadata.uid))
+                paths.append(store.archive(snapshot.metadata.uid))
         return paths
 
     async def delete_gutted(self) -> None:

@@ -44,14 +44,13 @@ from h9s.concurrency.time_limit import time_limit
 from h9s.errors import ConflictError, DiskFullError, H9sError, NotFoundError, RefusedError
 from h9s.files import disk_space
 from h9s.kubelet.context import NodeContext
-from h9s.kubelet.kernel.remove_tree import remove_tree
 from h9s.kubelet.pods.claim_holds import ClaimKey
 from h9s.kubelet.volume_snapshots import archives
 from h9s.kubelet.volume_snapshots.captures import SHORT_PASS_SECONDS, Captures, StagedVolume
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.expendable import ExpendableCheckpoints
-from h9s.kubelet.volume_snapshots.jobs import Jobs, archive_label, cause_of
-from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+from h9s.kubelet.volume_snapshots.jobs import Jobs, archive_label, cause_of, work_directory
+from h9s.kubelet.volume_snapshots.stores import PoolStores
 from h9s.presentation.snapshot_groups import archive_size
 from h9s.syntax.quantity import format_bytes
 
@@ -90,7 +89,7 @@ class GroupJobs:
     def __init__(
         self,
         context: NodeContext,
-        store: VolumeSnapshotStore,
+        stores: PoolStores,
         users: ClaimUsers,
         captures: Captures,
         jobs: Jobs,
@@ -99,7 +98,7 @@ class GroupJobs:
     ) -> None:
         self._client, self._clock = context.client, context.clock
         self._node_name = context.settings.node_name
-        self._store, self._users, self._captures, self._jobs = store, users, captures, jobs
+        self._stores, self._users, self._captures, self._jobs = stores, users, captures, jobs
         self._groups, self._expendable = groups, expendable
         #: This event is set and replaced whenever a group changes.
         self._changed = asyncio.Event()
@@ -184,9 +183,12 @@ class GroupJobs:
             raise _NotCheapError(f"it has more than {format_bytes(int(most_bytes))}")
         if files > most_files:
             raise _NotCheapError(f"it has more than {most_files:,} files")
+        store = await in_thread(self._stores.of_volume, volume)
         # A local volume may need a staging copy besides its archive.
-        await self._expendable.make_room(size_bytes * (1 if snapshot.status.replicated_bytes else 2), group)
-        if await self._captures.is_short(size_bytes):
+        await self._expendable.make_room(
+            store, size_bytes * (1 if snapshot.status.replicated_bytes else 2), group
+        )
+        if await self._captures.is_short(store, size_bytes):
             raise DiskFullError(f"the disk has no space for an archive of {archive_size(size_bytes)}")
         return await blocks.enter_async_context(self._captures.staged(volume))
 
@@ -231,16 +233,13 @@ class GroupJobs:
     async def _save_all(
         self, group: SnapshotGroup, members: Sequence[_Member], frozen_seconds: float, unsaved: set[str]
     ) -> None:
-        work = await in_thread(self._store.new_work_directory, group.metadata.uid)
-        try:
-            for member in members:
-                try:
+        for member in members:
+            try:
+                async with work_directory(member.staged.store, group.metadata.uid) as work:
                     await self._save(member, work / "snapshot.tar", frozen_seconds)
-                except (H9sError, OSError) as error:
-                    await self._report_failure(group, [member.claim], error)
-                unsaved.remove(member.claim)
-        finally:
-            await in_thread(remove_tree, work)
+            except (H9sError, OSError) as error:
+                await self._report_failure(group, [member.claim], error)
+            unsaved.remove(member.claim)
 
     async def _save(self, member: _Member, archive: Path, frozen_seconds: float) -> None:
         # Only the end of these blocks tells whether what was taken has stayed intact while it was read.

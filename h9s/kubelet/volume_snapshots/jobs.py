@@ -34,6 +34,7 @@ from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.deliveries import Deliveries
 from h9s.kubelet.volume_snapshots.pushes import Pushes
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+from h9s.kubelet.volume_snapshots.stores import PoolStores
 from h9s.kubelet.volumes import local_path
 from h9s.syntax.quantity import format_bytes
 
@@ -77,7 +78,7 @@ class Jobs:
     def __init__(
         self,
         context: NodeContext,
-        store: VolumeSnapshotStore,
+        stores: PoolStores,
         users: ClaimUsers,
         objects: ObjectReader,
         replicated: ReplicatedMounts,
@@ -88,10 +89,10 @@ class Jobs:
         self._replicated = replicated
         self._captures = captures
         self._client = context.client
-        self._store = store
+        self._stores = stores
         self._users = users
         self.deliveries = Deliveries()
-        self.pushes = Pushes(context.client, store, users, self.opened)
+        self.pushes = Pushes(context.client, stores, users, self.opened)
         self._node_name = context.settings.node_name
         self._steps: dict[str, Callable[[Any, Path], Awaitable[SnapshotOrRestore]]] = {
             snapshots.TAKING: self._take,
@@ -119,14 +120,26 @@ class Jobs:
             logger.warning("%s: its result is dropped: %s", what, error.message)
 
     async def _in_work_directory(self, request: SnapshotOrRestore) -> SnapshotOrRestore:
-        work = await in_thread(self._store.new_work_directory, request.metadata.uid)
-        try:
+        async with work_directory(await self._store_for(request), request.metadata.uid) as work:
             return await self._steps[request.status.phase](request, work)
-        finally:
-            try:
-                await in_thread(remove_tree, work)
-            except OSError as error:
-                logger.warning("%s will be removed later: %s", work, error)
+
+    async def _store_for(self, request: SnapshotOrRestore) -> VolumeSnapshotStore:
+        """Return the store for the work of the request's present phase."""
+        phase = request.status.phase
+        if isinstance(request, ClaimRestore):
+            # In these two phases, the node works on the old volume, and may not have the new one's pool.
+            if phase in (snapshots.MEASURING, snapshots.STOPPING):
+                return self._stores.default
+            return await in_thread(self._stores.of_pool, request.status.pool)
+        if phase == snapshots.COPYING:
+            # `_copy` chooses the store itself, since a member of a group outlasts a failure of that.
+            return self._stores.default
+        return await in_thread(self._stores.of_volume, await self.volume(request, request.status.volume_name))
+
+    def _store_with(self, path: Path) -> VolumeSnapshotStore:
+        store = self._stores.containing(path)
+        assert store is not None
+        return store
 
     async def _report(self, result: SnapshotOrRestore, request: SnapshotOrRestore) -> None:
         """Store this node's fields of `result`; others may have written theirs meanwhile. Raises RefusedError
@@ -170,7 +183,7 @@ class Jobs:
         taken.status.frozen_milliseconds, taken.status.files = round(frozen_seconds * 1000), files
         taken.status.size_bytes = (await in_thread(archive.stat)).st_size
         taken.status.sha256 = await archives.sha256(archive)
-        await in_thread(self._store.keep, archive, snapshot.metadata.uid)
+        await in_thread(self._store_with(archive).keep, archive, snapshot.metadata.uid)
         return taken
 
     async def _pack(self, volume: volumes_pb2.PersistentVolume, archive: Path, label: str) -> float:
@@ -193,11 +206,13 @@ class Jobs:
             await archives.pack(directory, archive, label)
         return freeze.seconds
 
-    async def _copy(self, snapshot: ClaimSnapshot, work: Path) -> ClaimSnapshot:
+    async def _copy(self, snapshot: ClaimSnapshot, _work: Path) -> ClaimSnapshot:
         copied = snapshots.advanced(snapshot)
         try:
-            archive = await self._archive_from(snapshot.status.node_name, snapshot, work)
-            await in_thread(self._store.keep, archive, snapshot.metadata.uid)
+            store = await in_thread(self._stores.for_copy, snapshot)
+            async with work_directory(store, snapshot.metadata.uid) as work:
+                archive = await self._archive_from(snapshot.status.node_name, snapshot, work)
+                await in_thread(store.keep, archive, snapshot.metadata.uid)
         except (H9sError, OSError) as error:
             # The instant of a group cannot be taken again, so one archive is better than none.
             if not snapshot_groups.is_member(snapshot):
@@ -208,7 +223,7 @@ class Jobs:
     async def _archive_from(self, node_name: str, snapshot: ClaimSnapshot, work: Path) -> Path:
         """Return a file with the archive that this or another node has, checked against the snapshot."""
         if node_name == self._node_name:
-            archive = self._store.archive(snapshot.metadata.uid)
+            archive = await in_thread(self._stores.archive, snapshot)
             if not archive.exists():
                 raise transfer.damaged(snapshot, node_name, "its file is missing")
         else:
@@ -228,7 +243,7 @@ class Jobs:
             return snapshots.advanced(restore)
         if snapshots.makes_volume(restore):
             await self._make(content, restore, work)
-            await in_thread(self._store.add_volume, content, restore.status.volume_name)
+            await in_thread(self._store_with(work).add_volume, content, restore.status.volume_name)
             return snapshots.advanced(restore)
         directory = await self._directory(await self.volume(restore, restore.status.volume_name))
         # `status.inode` is that of the new content. If the directory has it, an earlier howbelet has replaced
@@ -241,7 +256,7 @@ class Jobs:
             await self._make(content, restore, work)
             async with self._users.stopped(claim):
                 restore = await self._announce_replacement(restore, content)
-                await in_thread(self._store.exchange, content, directory)
+                await in_thread(self._store_with(work).exchange, content, directory)
         return snapshots.advanced(restore)
 
     async def _make(self, content: Path, restore: ClaimRestore, work: Path) -> None:
@@ -282,8 +297,10 @@ class Jobs:
         measured.status.replicated_bytes = max(restore.status.replicated_bytes, needed)
         return measured
 
-    async def _require_room_for_archive(self, restore: ClaimRestore, work: Path) -> None:
+    async def _require_room_for_archive(self, restore: ClaimRestore) -> None:
         volume = await self.volume(restore, restore.status.old_volume_name)
+        store = await in_thread(self._stores.of_volume, volume)
+        await in_thread(store.make_root)
         async with self.opened(volume) as directory:
             if host_folders.is_folder(volume):
                 mounts = [each for each in linux_mounts.mounts_below(directory) if each != directory]
@@ -293,19 +310,19 @@ class Jobs:
                     )
             size, _ = await in_thread(disk_space.measure, directory)
         try:
-            archives.require_space(work, size)
+            archives.require_space(store.root, size)
         except DiskFullError:
             raise RefusedError(
                 f"its disk has no space for an archive of the files ({format_bytes(size)})"
             ) from None
 
-    async def _stop(self, restore: ClaimRestore, work: Path) -> ClaimRestore:
+    async def _stop(self, restore: ClaimRestore, _work: Path) -> ClaimRestore:
         """Stop the pods of a volume that the restore has closed with the annotation `CLOSED_BY`. This first
         waits until the node's pods can see the annotation, which keeps them from starting again."""
         uid, name = restore.metadata.uid, restore.status.old_volume_name
         claim = restore.metadata.namespace, restore.spec.claim_name
         if snapshots.mode_of(restore) == snapshots.MOVE:
-            await self._require_room_for_archive(restore, work)
+            await self._require_room_for_archive(restore)
         try:
             while True:
                 seen = await self._objects.get(volumes_pb2.PersistentVolume, "", name, user=uid)
@@ -370,12 +387,26 @@ class Jobs:
             async with self._replicated.mounted(volume.metadata.name, seconds=_MOUNT_SECONDS) as directory:
                 yield directory
         else:
-            yield await in_thread(local_path.directory_to_read, volume, self._store.root)
+            store = await in_thread(self._stores.of_volume, volume)
+            yield await in_thread(local_path.directory_to_read, volume, store.root)
 
     async def _directory(self, volume: volumes_pb2.PersistentVolume) -> Path:
-        directory = local_path.directory_of(volume, self._store.root)
+        directory = local_path.directory_of(volume, (await in_thread(self._stores.of_volume, volume)).root)
         await in_thread(local_path.ensure, volume)
         return directory
+
+
+@asynccontextmanager
+async def work_directory(store: VolumeSnapshotStore, uid: str) -> AsyncIterator[Path]:
+    """Yield a new directory for the work on the object with this uid, and remove it after the block."""
+    work = await in_thread(store.new_work_directory, uid)
+    try:
+        yield work
+    finally:
+        try:
+            await in_thread(remove_tree, work)
+        except OSError as error:
+            logger.warning("%s will be removed later: %s", work, error)
 
 
 def _inode(directory: Path) -> str:

@@ -24,6 +24,7 @@ from h9s.kubelet.volume_snapshots.expendable import ExpendableCheckpoints
 from h9s.kubelet.volume_snapshots.group_jobs import GroupJobs
 from h9s.kubelet.volume_snapshots.jobs import Jobs, job_of
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+from h9s.kubelet.volume_snapshots.stores import PoolStores
 
 logger = logging.getLogger(__name__)
 
@@ -40,22 +41,23 @@ class VolumeSnapshotManager:
     def __init__(
         self,
         context: NodeContext,
-        store: VolumeSnapshotStore,
+        stores: PoolStores,
         jobs: Jobs,
         users: ClaimUsers,
         captures: Captures,
     ) -> None:
         self._client = client = context.client
-        self._store = store
+        self._stores = stores
+        self._pool_count = len(context.settings.pools)
         self._jobs = jobs
         self._node_name = context.settings.node_name
         self._snapshots = Informer(client, ClaimSnapshot, resync_seconds=_RESYNC_SECONDS)
         self._restores = Informer(client, ClaimRestore)
         self._groups = Informer(client, SnapshotGroup)
         self.expendable = ExpendableCheckpoints(
-            client, store, self._groups, self._snapshots, self._restores, captures.is_short
+            client, stores, self._groups, self._snapshots, self._restores, captures.is_short
         )
-        self._group_jobs = GroupJobs(context, store, users, captures, jobs, self._groups, self.expendable)
+        self._group_jobs = GroupJobs(context, stores, users, captures, jobs, self._groups, self.expendable)
         #: The jobs, by their object's uid and phase. A finished job stays until its object shows the result.
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._changed = asyncio.Event()
@@ -118,52 +120,55 @@ class VolumeSnapshotManager:
         while True:
             await self._may_have_garbage.wait()
             self._may_have_garbage.clear()
+            chores = (self._remove_archives, self._remove_work, self._settle_volumes)
+            stores = await asyncio.to_thread(self._stores.usable)
             results = await asyncio.gather(
-                self._remove_archives(), self._remove_work(), self._settle_volumes(), return_exceptions=True
+                *(chore(store) for store in stores for chore in chores), return_exceptions=True
             )
             for error in filter(None, results):
                 if not isinstance(error, OSError | H9sError):
                     raise error
                 logger.warning("files of snapshots cannot be removed yet: %s", error)
-            if any(results):
+            # A pool that is not mounted may have garbage when it returns.
+            if any(results) or len(stores) <= self._pool_count:
                 await asyncio.sleep(_RETRY_SECONDS)
                 self._may_have_garbage.set()
 
-    async def _remove_archives(self) -> None:
+    async def _remove_archives(self, store: VolumeSnapshotStore) -> None:
         """Remove the archives that have no object. If the cluster may have been restored from a backup since
         the last comparison, the backup may just lack the object, so the archive is only set aside."""
-        orphans, revision = self._store.archives(), self._snapshots.revision
+        orphans, revision = store.archives(), self._snapshots.revision
         if not (orphans or self._tasks):
             return
         for snapshot in _current(self._snapshots):
             if self._node_name in snapshots.nodes_of(snapshot):
                 orphans.pop(snapshot.metadata.uid, None)
-        noted = self._store.noted_revision()
+        noted = store.noted_revision()
         for archive in orphans.values():
             if noted is None or may_be_restored(earlier=noted, now=revision):
-                moved = await asyncio.to_thread(self._store.set_aside, archive)
+                moved = await asyncio.to_thread(store.set_aside, archive)
                 logger.warning("the cluster does not know the snapshot in %s: it is kept", moved)
             else:
                 await asyncio.to_thread(archive.unlink)
                 logger.info("removed %s: its snapshot is gone", archive)
         if revision != noted:
-            await asyncio.to_thread(self._store.note_revision, revision)
+            await asyncio.to_thread(store.note_revision, revision)
 
-    async def _remove_work(self) -> None:
+    async def _remove_work(self, store: VolumeSnapshotStore) -> None:
         """Remove the work directories that a crash has left. If a job has been started again, its old
         directory is removed only when the job ends."""
         busy = {uid for (uid, _), task in self._tasks.items() if not task.done()}
-        for directory, uid in self._store.work_directories().items():
+        for directory, uid in store.work_directories().items():
             if uid not in busy and uid not in self._jobs.pushes.busy:
                 await asyncio.to_thread(remove_tree, directory)
 
-    async def _settle_volumes(self) -> None:
+    async def _settle_volumes(self, store: VolumeSnapshotStore) -> None:
         """Keep or remove the volumes of restores that have ended. A volume's object is created only in the
         Commit that ends its restore, so one that is missing then never comes."""
         open_restores = (each for each in self._restores.items() if not snapshots.is_over(each))
         expected = set(map(snapshots.new_volume_name, open_restores))
         busy = {uid for (uid, _), task in self._tasks.items() if not task.done()}
-        for name in self._store.unbound_volumes():
+        for name in store.unbound_volumes():
             # The name of a restored volume ends with the uid of its restore.
             if name in expected or any(name.endswith(uid) for uid in busy):
                 continue
@@ -172,7 +177,7 @@ class VolumeSnapshotManager:
                 exists = True
             except NotFoundError:
                 exists = False
-            await asyncio.to_thread(self._store.settle_volume, name, keep=exists)
+            await asyncio.to_thread(store.settle_volume, name, keep=exists)
 
 
 def _current(informer: Informer[snapshots.S]) -> list[snapshots.S]:

@@ -22,7 +22,7 @@ from h9s.kubelet.kernel.remove_tree import remove_tree
 from h9s.kubelet.pods.claim_holds import ClaimKey
 from h9s.kubelet.volume_snapshots import archives
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
-from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+from h9s.kubelet.volume_snapshots.stores import PoolStores
 
 logger = logging.getLogger(__name__)
 
@@ -36,11 +36,11 @@ class Pushes:
     def __init__(
         self,
         client: Client,
-        store: VolumeSnapshotStore,
+        stores: PoolStores,
         users: ClaimUsers,
         opened: Callable[[PersistentVolume], AbstractAsyncContextManager[Path]],
     ) -> None:
-        self._client, self._store, self._users, self._opened = client, store, users, opened
+        self._client, self._stores, self._users, self._opened = client, stores, users, opened
         #: The names of the volumes that are being pushed to. The work directory of a local volume is named
         #: after the volume, and must not be cleaned up while that name is in this set.
         self.busy: set[str] = set()
@@ -66,7 +66,7 @@ class Pushes:
             if await in_thread(content.is_symlink) or not await in_thread(content.is_dir):
                 raise RefusedError(f"the archive has no folder {TOP!r}")
             async with self._users.stopped(claim):
-                await in_thread(self._store.exchange, content, directory)
+                await in_thread(self._stores.default.exchange, content, directory)
 
     async def _volume(self, claim: ClaimKey) -> PersistentVolume:
         found = await self._client.get(PersistentVolumeClaim, claim[1], claim[0])
@@ -97,7 +97,8 @@ class Pushes:
                     await in_thread(remove_tree, work)
                 await in_thread(work.mkdir, 0o700)
             else:
-                work = await in_thread(self._store.new_work_directory, name)
+                store = await in_thread(self._stores.of_volume, volume)
+                work = await in_thread(store.new_work_directory, name)
             try:
                 yield work
             finally:

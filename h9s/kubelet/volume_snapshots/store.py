@@ -1,6 +1,6 @@
-"""The files of snapshots on one node.
+"""The files of snapshots in one pool of a node.
 
-They are kept in the directory of the node's volumes, so that a rename can turn unpacked files into a volume.
+They are kept in the directory of the pool's volumes, so that a rename can turn unpacked files into a volume.
 
     .snapshots/archives/UID.tar    complete snapshots
     .snapshots/work/UID.RANDOM/    what is being written for the snapshot, restore or push with this uid
@@ -32,11 +32,11 @@ _RENAME_EXCHANGE = 2
 
 
 class VolumeSnapshotStore:
-    """The files of snapshots on one node. `root` is the directory of the node's volumes. Nothing is created
-    before it is needed."""
+    """The files of snapshots in one pool. `root` is the directory of its volumes. Nothing is created before
+    it is needed."""
 
-    def __init__(self, root: Path) -> None:
-        self.root = root
+    def __init__(self, root: Path, pool: str = "") -> None:
+        self.root, self.pool = root, pool
         self._own = root / ".snapshots"
         self.scratch = self._own / "scratch"
 
@@ -134,7 +134,8 @@ class VolumeSnapshotStore:
 
     def make_root(self) -> None:
         """Create `root`, which a node with only replicated volumes lacks."""
-        self.root.mkdir(parents=True, exist_ok=True, mode=0o711)
+        # The directory of a pool is missing while its disk is, and must not be created in the disk's place.
+        self.root.mkdir(parents=not self.pool, exist_ok=True, mode=0o711)
 
     def _folder(self, name: str) -> Path:
         self.make_root()

@@ -17,7 +17,7 @@ from h9s.errors import DamagedError, ForbiddenError, H9sError, UnavailableError
 from h9s.kubelet.rpc.calls import Context, abort, calling_node
 from h9s.kubelet.rpc.peers import peer_channel
 from h9s.kubelet.volume_snapshots import archives
-from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+from h9s.kubelet.volume_snapshots.stores import PoolStores
 
 _SILENCE_SECONDS = 60.0
 
@@ -51,12 +51,10 @@ async def fetch(client: Client, snapshot: ClaimSnapshot, node_name: str, file: P
 class SnapshotsServer(snapshots_pb2_grpc.SnapshotsServicer):
     """The Snapshots service of one node."""
 
-    def __init__(
-        self, client: Client, store: VolumeSnapshotStore, *, node_name: str, is_secure: bool
-    ) -> None:
+    def __init__(self, client: Client, stores: PoolStores, *, node_name: str, is_secure: bool) -> None:
         """Create the service. With `is_secure`, the port has TLS, so that callers are known."""
         self._client = client
-        self._store = store
+        self._stores = stores
         self._node_name = node_name
         self._is_secure = is_secure
 
@@ -90,7 +88,8 @@ class SnapshotsServer(snapshots_pb2_grpc.SnapshotsServicer):
 
     async def _send(self, snapshot: ClaimSnapshot, context: Context) -> None:
         try:
-            async with aclosing(archives.read(self._store.archive(snapshot.metadata.uid))) as pieces:
+            archive = await in_thread(self._stores.archive, snapshot)
+            async with aclosing(archives.read(archive)) as pieces:
                 async for piece in pieces:
                     await context.write(FetchSnapshotResponse(data=piece))
         except OSError as error:

@@ -13,10 +13,12 @@ from h9s.api.details import Details, Fault
 from h9s.api.kinds import M
 from h9s.api.objects import is_controlled_by
 from h9s.api.volumes import host_folders, replication, snapshots, storage
+from h9s.api.volumes.pools import of_volume
 from h9s.api.volumes.storage import nfs_export
 from h9s.client.caches.object_watches import ObjectReader
 from h9s.errors import H9sError
 from h9s.kubelet.containers.run_options import VolumeError, missing_reference
+from h9s.kubelet.kernel.pool_disks import NO_POOLS, PoolDisks
 from h9s.kubelet.volumes import local_path
 from h9s.kubelet.volumes.host_paths import ensure_host_path
 from h9s.kubelet.volumes.nfs import Export
@@ -63,6 +65,7 @@ async def claimed_path(
     pod: core_pb2.Pod,
     volume: volumes_pb2.Volume,
     replicated: ReplicatedVolumes | None = None,
+    pools: PoolDisks = NO_POOLS,
 ) -> ClaimedPath:
     """Return the path of the claim's volume, which is created if need be. Raises VolumeError if the claim is
     not bound, or its volume cannot be used on this node."""
@@ -100,7 +103,7 @@ async def claimed_path(
         # A host folder is read-only through its claim. Only a hostPath volume may write there, because
         # admission decides on that access by the pod's hostPath volumes.
         return ClaimedPath(bound_volume.spec.host_path.path, may_change_owner=False, read_only=True)
-    return await asyncio.to_thread(_path_of, bound_volume)
+    return await asyncio.to_thread(_path_of, bound_volume, pools)
 
 
 async def require_open_folders(objects: ObjectReader, pod: core_pb2.Pod) -> None:
@@ -143,7 +146,7 @@ async def _folder_claims(
     return ties
 
 
-def _path_of(volume: volumes_pb2.PersistentVolume) -> ClaimedPath:
+def _path_of(volume: volumes_pb2.PersistentVolume, pools: PoolDisks) -> ClaimedPath:
     name, spec = volume.metadata.name, volume.spec
     try:
         if spec.HasField("host_path"):
@@ -154,7 +157,11 @@ def _path_of(volume: volumes_pb2.PersistentVolume) -> ClaimedPath:
     if not spec.HasField("local"):
         raise VolumeError(f"persistentvolume {name!r} has neither a hostPath nor a local path")
     try:
+        if pool := of_volume(volume):
+            local_path.directory_of(volume, pools.local_root(pool))
         local_path.ensure(volume)
+    except H9sError as error:
+        raise VolumeError(f"this node cannot reach persistentvolume {name!r}: {error.message}") from error
     except OSError as error:
         raise VolumeError(f"persistentvolume {name!r}: {error}") from error
     if not os.path.isdir(spec.local.path):

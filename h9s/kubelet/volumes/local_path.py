@@ -1,7 +1,8 @@
 """The built-in local-path provisioner: each volume is one directory of this node.
 
 A directory is created when the first pod mounts the volume, and removed when the volume is being deleted.
-Only directories directly below the node's provisioner directory are ever removed, and for no other reason.
+Only directories directly below the provisioner's directory in a pool are ever removed, and for no other
+reason.
 """
 
 from __future__ import annotations
@@ -16,9 +17,11 @@ from typing import NoReturn
 
 from h9s._pb import volumes_pb2
 from h9s.api.volumes import host_folders, storage
+from h9s.api.volumes.pools import of_volume
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.errors import ConflictError, H9sError, InvalidError, NotFoundError
+from h9s.kubelet.kernel.pool_disks import NO_POOLS, PoolDisks
 from h9s.kubelet.kernel.remove_tree import remove_tree
 
 logger = logging.getLogger(__name__)
@@ -44,7 +47,8 @@ def ensure(volume: volumes_pb2.PersistentVolume) -> None:
     path = Path(volume.spec.local.path)
     if path.is_dir():
         return
-    path.parent.mkdir(parents=True, exist_ok=True, mode=0o711)
+    # The directory of a pool is missing while its disk is, and must not be created in the disk's place.
+    path.parent.mkdir(parents=not of_volume(volume), exist_ok=True, mode=0o711)
     path.mkdir(exist_ok=True)
     os.chmod(path, _MODE)
 
@@ -63,10 +67,11 @@ def directory_to_read(volume: volumes_pb2.PersistentVolume, root: Path) -> Path:
 
 
 class LocalPathProvisioner:
-    """Removes the directories of deleted volumes of one node. All are directly below `root`."""
+    """Removes the directories of deleted volumes of one node. Those of the default pool are directly below
+    `root`."""
 
-    def __init__(self, client: Client, *, node_name: str, root: Path) -> None:
-        self._root = root
+    def __init__(self, client: Client, *, node_name: str, root: Path, pools: PoolDisks = NO_POOLS) -> None:
+        self._root, self._pools = root, pools
         self._client = client
         self._informer = Informer(
             client,
@@ -97,9 +102,7 @@ class LocalPathProvisioner:
         name = volume.metadata.name
         try:
             if volume.spec.persistent_volume_reclaim_policy == "Delete":
-                path = directory_of(volume, self._root)
-                with suppress(FileNotFoundError):
-                    await asyncio.to_thread(remove_tree, path)
+                path = await asyncio.to_thread(self._remove_directory, volume)
                 logger.info("removed %s of volume %s", path, name)
             changed = copy.deepcopy(volume)
             changed.metadata.finalizers.remove(storage.LOCAL_PATH_FINALIZER)
@@ -110,6 +113,15 @@ class LocalPathProvisioner:
         except (OSError, H9sError) as error:
             logger.warning("volume %s cannot be removed yet: %s", name, error)
             asyncio.get_running_loop().call_later(_RETRY_SECONDS, self._look_again, name)
+
+    def _remove_directory(self, volume: volumes_pb2.PersistentVolume) -> Path:
+        """Remove the volume's directory, and return its path. A volume whose pool is not mounted has to wait
+        for it, or its files would stay for ever."""
+        pool = of_volume(volume)
+        path = directory_of(volume, self._pools.local_root(pool) if pool else self._root)
+        with suppress(FileNotFoundError):
+            remove_tree(path)
+        return path
 
     def _look_again(self, name: str) -> None:
         self._observe(None, self._informer.get("", name))

@@ -31,6 +31,7 @@ from h9s.kubelet.containers.environment import Referenced, expand, names_in
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.containers.run_options import ContainerConfigError, PodWarning, VolumeError
 from h9s.kubelet.kernel import linux_mounts
+from h9s.kubelet.kernel.pool_disks import NO_POOLS, PoolDisks
 from h9s.kubelet.kernel.remove_tree import remove_tree
 from h9s.kubelet.runtime.configs import Mount
 from h9s.kubelet.volumes import payload, stack_volume_mounts, sub_paths
@@ -76,13 +77,14 @@ class VolumeManager:
         may_mount: bool,
         nfs: NfsMounts | None = None,
         replicated: ReplicatedVolumes | None = None,
+        pools: PoolDisks = NO_POOLS,
     ) -> None:
         """Create the manager. `may_mount` says whether this process may mount file systems. If not, Secrets
         are kept on disk."""
         self._folder = folder / "volumes"
         self._memory = folder / "memory"
         self.may_mount = may_mount
-        self._replicated = replicated
+        self._replicated, self._pools = replicated, pools
         self.empty_dirs = EmptyDirs(self._folder)
         self.nfs = nfs or NfsMounts(folder / linux_mounts.NFS_FOLDER)
         #: Only one thread at a time may mount or unmount the tmpfs for Secrets.
@@ -291,7 +293,7 @@ class VolumeManager:
         self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, objects: ObjectReader
     ) -> VolumePath:
         try:
-            found = await claimed_path(objects, pod, volume, self._replicated)
+            found = await claimed_path(objects, pod, volume, self._replicated, self._pools)
             key = pod.metadata.uid, volume.name
             if found.may_change_owner and key not in self._fs_group_applied:
                 await asyncio.to_thread(_apply_fs_group, pod, Path(found.path))

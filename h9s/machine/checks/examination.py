@@ -66,6 +66,7 @@ from h9s.machine.checks.memory_users import largest_outside_pods
 from h9s.machine.checks.next_kernel import next_kernel_findings
 from h9s.machine.checks.node_conditions import node_findings, old_node_findings
 from h9s.machine.checks.own_paths import PathTrial, hears_nothing, own_fault, try_path
+from h9s.machine.checks.pools import examine_pools, pool_findings, pool_summary
 from h9s.machine.checks.preflight import ingress_findings
 from h9s.machine.checks.python import check_python
 from h9s.machine.checks.replica_data import read_replica_data, replica_data_findings
@@ -82,7 +83,7 @@ from h9s.machine.server_calls import (
     open_client,
     replacement,
 )
-from h9s.machine_parts.layout import APISERVER, GATEWAY, MACHINE_CONTROLLER
+from h9s.machine_parts.layout import APISERVER, GATEWAY, HOWBELET, MACHINE_CONTROLLER
 from h9s.machine_parts.probes import missing_gateway
 from h9s.network.local_address import is_local
 from h9s.programs.hangs.records import HangRecords
@@ -138,6 +139,7 @@ async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
         _processes(files, reached, clock),
         asyncio.to_thread(check_python, own_version()),
         _disk(files, clock),
+        asyncio.to_thread(_pools, files),
         asyncio.to_thread(_certificates, files, clock.wall()),
         _kernel(files),
         _docker(files, clock),
@@ -216,6 +218,13 @@ async def _disk(files: MachineFiles, clock: Clock) -> list[Check]:
     reserve = files.apiserver.disk_reserve_bytes if files.apiserver is not None else 0
     summary = f"{disk.free_bytes / 2**30:.1f} GiB free, {disk.sync_seconds * 1000:.1f} ms for each write"
     return [Check("disk", summary, tuple(disk_findings(disk, reserve_bytes=reserve)))]
+
+
+def _pools(files: MachineFiles) -> list[Check]:
+    if files.identity is None or not files.settings.pools:
+        return []
+    found = examine_pools(files.settings.pools, files.identity.node_name, files.layout.data(HOWBELET))
+    return [Check("pools", pool_summary(found), tuple(pool_findings(found)))]
 
 
 def _certificates(files: MachineFiles, now: float) -> list[Check]:

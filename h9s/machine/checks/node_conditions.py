@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.api.cluster.components import INGRESS_CONTROLLER_READY, PROCESS_HUNG, READY, SERVICE_PROXY_READY
+from h9s.api.volumes import pools
 from h9s.diagnosis.nodes import bad_conditions, of_condition, of_version
 from h9s.diagnosis.verdict import Verdict, fault, warning
 
@@ -19,8 +20,8 @@ def node_findings(node: core_pb2.Node, *, has_ingress: bool, memory_users: str =
     """Yield a finding for each bad condition of the node. `has_ingress` says that howbe-ingress is to run
     here. `memory_users` names the largest processes outside pods."""
     for each in bad_conditions(node, has_ingress=has_ingress):
-        if each.type == PROCESS_HUNG:
-            # The check of the processes reads the same from this machine's own records.
+        if each.type in (PROCESS_HUNG, pools.CONDITION):
+            # The checks of the processes and of the pools find the same on this machine itself.
             continue
         # The condition of an ingress controller stays on the node after the ingress is turned off.
         if has_ingress or each.type != INGRESS_CONTROLLER_READY:

@@ -8,12 +8,13 @@ import sys
 import click
 
 from h9s.clock import SystemClock
+from h9s.kubelet.kernel.pool_disks import noted_directories
 from h9s.machine import clones, environment
 from h9s.machine.identity import WORKER, MachineIdentity
 from h9s.machine.installation import Installation
 from h9s.machine.takeover.record import taken_over_paths
 from h9s.machine.uninstall import Uninstallation
-from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.layout import HOWBELET, Layout
 from h9s.programs.progress import Progress
 
 
@@ -37,12 +38,14 @@ from h9s.programs.progress import Progress
 def command(yes: bool, force: bool, allow_last_copy: bool, keep_copies: bool) -> None:
     """Remove h9s from this machine, including its pods, volumes and state snapshots.
 
-    A server also leaves its cluster.
+    A server also leaves its cluster. Of a pool, only the directory that h9s has created there is removed.
     """
     layout = Layout()
     identity = MachineIdentity.load(layout.identity)
     if not yes:
         volumes = "local volumes" if keep_copies else "volumes"
+        for directory, name in noted_directories(layout.data(HOWBELET)).items():
+            click.echo(f"The pool {name} has volumes in {directory}. The other files of its disk stay.")
         click.confirm(f"Remove h9s, and all pods, {volumes} and state snapshots on this machine?", abort=True)
     environment.load(layout.environment)
     installation = Installation()

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Iterator
 from h9s._pb import machine_pb2
 from h9s.api.ingress.ingress_classes import DEFAULT_CLASS
 from h9s.apiserver.settings import Settings
+from h9s.kubelet.settings.pools import parse_pools
 from h9s.machine.takeover.processes import (
     HOWBELET_PROGRAM,
     INGRESS_PROGRAM,
@@ -66,6 +67,7 @@ def options_of(
         settings.node_taints.extend(options["node_taint"])
         settings.devices.extend(options["device"])
         settings.shared_devices.extend(options["share_device"])
+        settings.pools.update({name: str(folder) for name, folder in parse_pools(options["pool"]).items()})
         defaults = parse_options(HOWBELET_PROGRAM, ())
         for name in ("gpus", *IMAGE_GC_FIELDS, *EVICTION_FIELDS):
             if options[name] != defaults[name]:

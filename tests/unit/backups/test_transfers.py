@@ -16,6 +16,7 @@ from h9s.api.backups import backups
 from h9s.errors import RefusedError
 from h9s.kubelet.backups.transfers import Transfers
 from h9s.kubelet.images.store import disk_error
+from h9s.kubelet.volume_snapshots.stores import PoolStores
 from h9s.machine_parts.layout import HOWBELET, Layout
 from h9s.restic.repository import Stored
 
@@ -38,7 +39,7 @@ async def upload(machine, folder, *, pod=None, meanwhile=lambda: None):
     data = machine.data(HOWBELET)
     node = SimpleNamespace(
         context=SimpleNamespace(data_dir=data, desired=SimpleNamespace(get=None, find=lambda *_: pod)),
-        store=SimpleNamespace(root=data / "local-path"),
+        stores=PoolStores(data / "local-path"),
         volumes=SimpleNamespace(empty_dirs=SimpleNamespace(path=lambda *_: folder)),
     )
     source = {} if pod else {"host_path": {"path": str(folder)}}

@@ -9,6 +9,7 @@ from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
 from h9s.api.volumes import replication_records
 from h9s.clock import SystemClock
 from h9s.errors import RefusedError, TimeoutExpiredError
+from h9s.kubelet.kernel import pool_disks
 from h9s.machine import systemd, uninstall, volume_copies
 from h9s.machine.identity import WORKER, MachineIdentity
 from h9s.machine.installation import Installation
@@ -101,3 +102,20 @@ def test_copies_can_stay_for_a_restored_cluster(machine):
         file.touch()
     machine.uninstall(keep_copies=True)
     assert [each for each in machine.layout.state.rglob("*") if each.is_file()] == [machine.copy / "data"]
+
+
+@pytest.mark.parametrize("keep_copies", [False, True])
+def test_of_a_pool_only_the_directory_of_h9s_goes(machine, tmp_path, keep_copies):
+    machine.later = current_record(primary="n2")
+    directory, absent = tmp_path / "disk" / "h9s-n1", tmp_path / "absent" / "h9s-n1"
+    machine.copy = directory / "replicated" / "copies" / "pv.a1"
+    for folder in (machine.copy, directory / "local-path" / "pv", tmp_path / "disk" / "photos", absent):
+        folder.mkdir(parents=True)
+    for name, each in (("data", directory), ("other", absent)):
+        pool_disks.take_into_use(name, each, machine.layout.data(HOWBELET))
+    absent.rmdir()
+    machine.uninstall(keep_copies=keep_copies)
+    assert (tmp_path / "disk" / "photos").exists()
+    assert not (directory / "local-path").exists()
+    assert machine.copy.exists() == directory.exists() == keep_copies
+    assert "NOT removed" in uninstall._empty_pool(absent, keep=())

@@ -185,6 +185,7 @@ _yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmat
 @volume_command.command("move")
 @click.argument("claim")
 @click.option("--class", "storage_class", default="", help="The new storage class, such as replicated.")
+@click.option("--pool", default="", help="The new pool, or `default` for the disk of h9s' own data.")
 @click.option(
     "--node", default="", shell_complete=complete_nodes, help="The new node. The pods move there too."
 )
@@ -205,6 +206,7 @@ def move_claim(
     session: Session,
     claim: str,
     storage_class: str,
+    pool: str,
     node: str,
     hide_from: tuple[str, ...],
     without_backups: bool,
@@ -212,7 +214,7 @@ def move_claim(
     yes: bool,
     quiet: bool,
 ) -> None:
-    """Move a volume to another storage class or node. Its pods stop while the files are copied.
+    """Move a volume to another storage class, pool or node. Its pods stop while the files are copied.
 
     You do not need to change any manifests. If the move fails or you press Ctrl-C, the pods continue with
     the old volume.
@@ -230,8 +232,8 @@ def move_claim(
     from h9s.api.stacks.entry_points import split_list
     from h9s.cli.commands.volume.move import move_volume
 
-    if not (storage_class or node):
-        raise click.UsageError("name --class, --node or both")
+    if not (storage_class or pool or node):
+        raise click.UsageError("name at least one of --class, --node and --pool")
     stacks = split_list(",".join(hide_from))
     if without_backups and not stacks:
         raise click.UsageError("--without-backups needs --hide-from")
@@ -240,6 +242,7 @@ def move_claim(
         move=True,
         node_name=node,
         storage_class_name=storage_class,
+        pool=pool,
         hide_from=stacks,
         without_backups=without_backups,
     )

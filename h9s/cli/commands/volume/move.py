@@ -40,6 +40,8 @@ def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool, yes: b
         spec.claim_name = host_folders.claim_name(host_folders.plain(spec.claim_name))
     if spec.hide_from:
         session.run(lambda client: require_upgraded_servers(client, "--hide-from"))
+    if spec.pool:
+        session.run(lambda client: require_upgraded_servers(client, "--pool"))
     request = ClaimRestore(metadata=ObjectMeta(generate_name="move-", namespace=session.namespace), spec=spec)
     trial = session.run(lambda client: client.commit([operations.create(request)], dry_run=True))
     for each in trial.warnings:
@@ -76,4 +78,5 @@ def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool, yes: b
     if status.message:
         print_warning(printable(status.message))
     of_class = f", in class {spec.storage_class_name}" if spec.storage_class_name else ""
-    click.echo(f"persistentvolumeclaim/{spec.claim_name} is on {status.node_name}{of_class}")
+    in_pool = f", in pool {pool}" if (pool := status.pool or spec.pool) else ""
+    click.echo(f"persistentvolumeclaim/{spec.claim_name} is on {status.node_name}{of_class}{in_pool}")

@@ -17,7 +17,7 @@ from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api import conditions
 from h9s.api.kinds import M, kind_of
-from h9s.api.volumes import replication, storage
+from h9s.api.volumes import pools, replication, storage
 from h9s.api.volumes.last_copies import ready_names
 from h9s.api.volumes.replication_records import failure_of
 from h9s.cli.describe.description import Section, format_time
@@ -112,11 +112,15 @@ def bound_volume(claim: PersistentVolumeClaim) -> str:
 
 def table(seen: Storage, now: float, *, namespaces: bool, wide: bool) -> str:
     """Return the table of `volume ls`, with one line for each claim."""
-    rows = [["NAMESPACE", "CLAIM", "CLASS", "SIZE", "STATUS", "AGE", "COPIES", "MESSAGE"]]
+    # Most clusters have no pools, and get no column for them.
+    has_pools = any(_pool(seen, claim) for claim in seen.claims)
+    pool_column = ["POOL"] if has_pools else []
+    rows = [["NAMESPACE", "CLAIM", "CLASS", *pool_column, "SIZE", "STATUS", "AGE", "COPIES", "MESSAGE"]]
     for claim in seen.claims:
         metadata = claim.metadata
         (status, copies, message) = _summary(seen, claim)
-        about = [metadata.namespace, metadata.name, storage.class_of(claim) or NONE, _size(claim)]
+        pool = [_pool(seen, claim) or NONE] if has_pools else []
+        about = [metadata.namespace, metadata.name, storage.class_of(claim) or NONE, *pool, _size(claim)]
         rows.append([*about, status, age(metadata.creation_timestamp, now), copies, message or NONE])
     # NAMESPACE is the first column, and MESSAGE the last.
     start = 0 if namespaces else 1
@@ -131,6 +135,7 @@ def description(seen: Storage, claim: PersistentVolumeClaim, now: float) -> str:
     section.add("Claim", claim.metadata.name)
     section.add("Namespace", claim.metadata.namespace)
     section.add("Class", storage.class_of(claim) or NONE)
+    section.add_if_set("Pool", _pool(seen, claim))
     section.add("Volume", bound_volume(claim) or NONE)
     record = seen.records.get(bound_volume(claim))
     section.add("Size", _size(claim) + (" (grows automatically)" if record and record.spec.auto_grow else ""))
@@ -154,6 +159,12 @@ def outcome(comparison: VolumeComparison) -> str:
     """Return what a comparison has found."""
     differing = comparison.differing_bytes
     return f"the copies differ in {format_bytes(differing)}" if differing else "the copies are the same"
+
+
+def _pool(seen: Storage, claim: PersistentVolumeClaim) -> str:
+    """Return the pool of the claim's volume. It is "" for the default pool, and if the user cannot see it."""
+    volume = seen.volumes.get(bound_volume(claim))
+    return "" if volume is None else pools.of_volume(volume)
 
 
 def _size(claim: PersistentVolumeClaim) -> str:

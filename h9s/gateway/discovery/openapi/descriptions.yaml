@@ -138,6 +138,7 @@ fields:
     mode: FromSnapshot, FromClaim, FromBackup or Move. By default it follows from the other fields.
     move: If true, the claim keeps its content, and gets it on another node or in a volume of another class.
     nodeName: Where the claim's volume is to be. By default where it is, or on a node that has the snapshot.
+    pool: For a move, the pool of the new volume, or default.
     snapshotName: The ClaimSnapshot with the content.
     sourceClaimName: The claim with the content, instead of a snapshot.
   ClaimRestoreStatus:
@@ -499,6 +500,7 @@ fields:
     claimNamespace: The namespace of that claim.
     group: The same for all volumes that pods use together.
     nodeName: Where the volume is to be created, or moved with its pods. Cleared when it is there.
+    pool: The pool in which each node keeps its copy. Empty for the default pool.
     port: The TCP port of both copies, and the minor number of their DRBD device.
     released: The data is not wanted any more, so the copies are removed.
     resyncBytesPerSecond: The limit for all resyncs and comparisons of one node together.

@@ -38,7 +38,7 @@ from h9s.kubelet.saved_logs.saver import LogSaver
 from h9s.kubelet.saved_logs.service import SavedLogsServer
 from h9s.kubelet.server import server as howbelet
 from h9s.kubelet.server.images import ImagesServer
-from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+from h9s.kubelet.volume_snapshots.stores import PoolStores
 from h9s.kubelet.volume_snapshots.transfer import SnapshotsServer
 from h9s.testing.virtual_loop import InlineExecutor
 from tests.integration.apiserver import serving
@@ -147,7 +147,7 @@ async def howbelet_address(tmp_path):
         ArchiveStore(tmp_path / "images", clock=CLOCK), on_upload=lambda: None, is_secure=True
     )
     api = AsyncMock(**{"get.return_value": ClaimSnapshot(), "list.return_value.items": []})
-    snapshots = SnapshotsServer(api, VolumeSnapshotStore(tmp_path), node_name=NODE, is_secure=True)
+    snapshots = SnapshotsServer(api, PoolStores(tmp_path), node_name=NODE, is_secure=True)
     folder = SavedLogFolder(tmp_path / "logs")
     saver = LogSaver(AsyncMock(), folder, node_name=NODE, clock=CLOCK, disk=InlineExecutor())
     server = await howbelet.serve(

@@ -76,7 +76,10 @@ class Node:
         self.folder.mkdir()
         await stack.enter_async_context(self.client)
         howbelet = await self.start()
-        service = transfer.SnapshotsServer(self.client, self.store, node_name=self.name, is_secure=True)
+        assert howbelet.storage is not None
+        service = transfer.SnapshotsServer(
+            self.client, howbelet.storage.stores, node_name=self.name, is_secure=True
+        )
         server = await serve(
             PodsServer(
                 howbelet.desired,

@@ -15,7 +15,7 @@ from tests.unit.cli.stored_volumes import ends, stored
 
 
 def test_it_needs_a_goal_and_passes_on_a_warning(cluster: FakeCluster, howbectl: Howbectl):
-    assert "name --class, --node or both" in howbectl("volume move data").stderr
+    assert "name at least one of --class, --node and --pool" in howbectl("volume move data").stderr
     ends(cluster, "ClaimRestore", phase="Succeeded", node_name="n1", message="it has one copy")
     result = howbectl("volume move data --class replicated")
     assert result.stdout == "persistentvolumeclaim/data is on n1, in class replicated\n"

@@ -1,0 +1,82 @@
+"""Watches the disks of a node's pools, and has the Node say how they are."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+from typing import NoReturn
+
+from h9s._pb.meta_pb2 import Condition
+from h9s.api.volumes import pools
+from h9s.api.volumes.pools import Pool
+from h9s.kubelet.kernel import pool_disks
+
+logger = logging.getLogger(__name__)
+
+_LOOK_SECONDS = 2.0
+#: A disk that takes longer to answer counts as hung. One that sleeps needs some seconds to spin up.
+_ANSWER_SECONDS = 30.0
+#: How long a node that starts waits for its disks before it registers.
+_FIRST_ANSWER_SECONDS = 2.0
+
+
+class PoolWatch:
+    """The pools of one node. Each is looked at in a thread, so that a disk that hangs is reported too."""
+
+    def __init__(
+        self, directories: Mapping[str, Path], data_dir: Path, on_change: Callable[[], None]
+    ) -> None:
+        self._directories, self._data_dir, self._on_change = directories, data_dir, on_change
+        self._pools = {name: Pool(str(path), "has not answered yet") for name, path in directories.items()}
+        self._looks: dict[str, asyncio.Task[Pool]] = {}
+
+    @property
+    def annotations(self) -> dict[str, str]:
+        """The annotations of the Node."""
+        return {pools.NODE_POOLS: pools.annotation(self._pools)} if self._pools else {}
+
+    def conditions(self) -> Iterator[Condition]:
+        """Yield the condition of the Node."""
+        if found := [why for name in sorted(self._pools) if (why := pools.obstacle(self._pools, name))]:
+            reason = "PoolUnusable" if any(each.problem for each in self._pools.values()) else "PoolFull"
+            yield Condition(type=pools.CONDITION, status="True", reason=reason, message="; ".join(found))
+        else:
+            yield Condition(type=pools.CONDITION, status="False", reason="PoolsUsable", message="all is well")
+
+    async def prepare(self) -> None:
+        """Look at all pools once. Call this before the node registers, or takes up its volumes."""
+        await asyncio.gather(*(self._look(name, _FIRST_ANSWER_SECONDS) for name in self._directories))
+
+    async def run(self) -> None:
+        """Run until cancelled. Without pools, this returns at once."""
+        async with asyncio.TaskGroup() as group:
+            for name in self._directories:
+                group.create_task(self._follow(name), name=f"pool {name}")
+
+    async def _follow(self, name: str) -> NoReturn:
+        while True:
+            await asyncio.sleep(_LOOK_SECONDS)
+            await self._look(name, _ANSWER_SECONDS)
+
+    async def _look(self, name: str, seconds: float) -> None:
+        if name not in self._looks:
+            self._looks[name] = asyncio.create_task(asyncio.to_thread(self._examine, name))
+        done, _ = await asyncio.wait([self._looks[name]], timeout=seconds)
+        before = self._pools[name]
+        now = self._looks.pop(name).result() if done else Pool(before.directory, "does not answer")
+        if now.problem != before.problem:
+            level = logging.WARNING if now.problem else logging.INFO
+            logger.log(level, "the pool %s %s", name, now.problem or f"is at {now.directory}")
+        if now != before:
+            self._pools[name] = now
+            self._on_change()
+
+    def _examine(self, name: str) -> Pool:
+        directory = self._directories[name]
+        try:
+            pool_disks.take_into_use(name, directory, self._data_dir)
+        except OSError as error:
+            return Pool(str(directory), f"cannot be set up ({error})")
+        return pool_disks.examine(directory, self._data_dir)

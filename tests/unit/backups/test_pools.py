@@ -1,0 +1,47 @@
+"""Into which pool a restore from a backup puts a volume."""
+
+# Messages take dicts for their fields, which their stubs do not know.
+# mypy: disable-error-code="arg-type"
+
+from __future__ import annotations
+
+from h9s._pb.cluster_backups_pb2 import BackupRestore, ClusterBackup
+from h9s.api.backups import backups
+from h9s.api.volumes import pools
+from h9s.backups.inventory import Inventory
+from h9s.backups.present import Present
+from h9s.backups.restore_plan.plan import RestorePlan
+from h9s.controllers.volumes.classes import local_path_class
+from tests.builders.backups import backup_node, claim_with_volume
+from tests.builders.nodes import with_pool
+from tests.unit.backups.cluster_state import State
+
+
+def plan(*nodes):
+    claim, volume = claim_with_volume("photos")
+    volume.metadata.annotations[pools.POOL] = "data"
+    state = State(claim, volume)
+    (part,) = Inventory(state).parts
+    part.snapshot = "arrived"
+    present = Present(
+        {}, {it.metadata.name: it for it in nodes}, {"local-path": local_path_class()}, {}, (), {}
+    )
+    backup = ClusterBackup(status={"phase": backups.COMPLETE, "parts": [part]})
+    return RestorePlan(BackupRestore(spec={"namespace": "shop"}), backup, state, [claim], present)
+
+
+def test_a_node_with_the_pool_is_preferred():
+    ((delivery,),) = plan(backup_node("a"), with_pool(backup_node("b"), "data")).groups
+    assert (delivery.node, delivery.claim_restore.spec.pool) == ("b", "data")
+
+
+def test_without_the_pool_the_plan_says_where_the_data_goes():
+    made = plan(backup_node("a"))
+    ((delivery,),) = made.groups
+    assert delivery.claim_restore.spec.pool == ""
+    assert any("default pool, as a has no pool data" in each.text for each in made.steps)
+
+
+def test_the_system_disk_does_not_stand_in_for_a_disk_that_is_not_mounted():
+    (missing,) = plan(with_pool(backup_node("a"), "data", problem="is not mounted")).missing
+    assert "its pool data is not mounted" in missing

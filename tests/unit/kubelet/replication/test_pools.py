@@ -1,0 +1,56 @@
+"""A copy in a pool whose disk is not mounted is neither given up nor created anew."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from h9s.kubelet.kernel.pool_disks import PoolDisks
+from h9s.kubelet.replication import reports
+from h9s.kubelet.replication.decide import decide
+from h9s.kubelet.replication.drbd import StepError
+from h9s.kubelet.replication.files import MIB, pool_stores
+from h9s.kubelet.replication.observed import Commit, Observed, Step
+from h9s.kubelet.replication.steps import LocalCopy
+from tests.builders.replicated_volumes import current_record
+
+
+@pytest.mark.parametrize("restored", [False, True])
+def test_the_node_only_looks_for_the_disk(restored):
+    record = current_record(restored=restored)
+    record.status.copies[1].public_key = "key"
+    seen = Observed("n2", record, lacks_disk=True)
+    assert decide(seen) is Step.FIND_DISK
+    # With the disk in its place, the files are really missing, and the node says so.
+    assert isinstance(decide(replace(seen, lacks_disk=False)), Commit)
+
+
+def test_the_report_names_the_pool():
+    record = current_record()
+    record.status.copies[1].public_key = "key"
+    commit = reports.report(Observed("n2", record, lacks_disk=True), problem="its pool is not mounted")
+    assert commit is not None
+    assert commit.records[0].status.copies[1].report.problem == "its pool is not mounted"
+
+
+async def test_the_copy_is_taken_up_when_its_disk_returns(tmp_path):
+    directory, record = tmp_path / "mnt" / "h9s-n2", current_record()
+    directory.mkdir(parents=True)
+    record.spec.size_bytes = MIB
+    store = pool_stores(tmp_path, {"data": directory})["data"]
+    store.finish(store.begin(record, "a2")[0], store.folder("pv", "a2"))
+    away = directory.rename(tmp_path / "away")
+    disks = PoolDisks({"data": directory}, tmp_path)
+    copy = LocalCopy("pv", store, rng=random.Random(1), kill=AsyncMock(), disks=disks)
+
+    for step in (Step.FIND_DISK, Step.CREATE, Step.REMOVE):
+        with pytest.raises(StepError, match="its pool data is not"):
+            await copy.carry_out(step, Observed("n2", record))
+    assert not directory.exists()
+
+    away.rename(directory)
+    await copy.carry_out(Step.FIND_DISK, Observed("n2", record))
+    assert (copy.lacks_disk, copy.files and copy.files.copy_id) == (False, "a2")
