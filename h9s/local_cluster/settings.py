@@ -98,6 +98,11 @@ def load_settings(state_dir: Path) -> Settings | None:
         # A kubeconfig with entries of other clusters stays when a cluster is removed, and so do the files
         # that `h9s setup` keeps for other clusters.
         harmless = {layout.lock_file, layout.kubeconfig, state_dir / OTHER_CLUSTERS}
+        if layout.admin_config.exists() and (state_dir / OTHER_CLUSTERS).exists():
+            raise UsageError(
+                f"{state_dir} has your access to a cluster of `h9s setup`, so a local cluster needs another "
+                "folder, such as `--state-dir ~/h9s-local`"
+            ) from None
         if state_dir.is_dir() and set(state_dir.iterdir()) - harmless:
             raise UsageError(
                 f"{state_dir} is not empty, and does not contain a cluster: specify an empty or a new "

@@ -36,6 +36,8 @@ def download_libraries(
     libraries = wheel.libraries
     assert libraries is not None, "this version has the files"
     pip.build_sources(libraries, folder)
+    # With this, a checkout can be installed from the same folder.
+    pip.download(libraries.build, folder)
     for minor in minors:
         for architecture in architectures:
             platforms = ["manylinux2014", *(f"manylinux_2_{each}" for each in _GLIBC_MINORS)]

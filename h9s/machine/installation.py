@@ -319,12 +319,18 @@ class Pip:
 
     def _install_by_hashes(self, wheel: Wheel, libraries: Libraries, folder: Path) -> None:
         """Install h9s, and exactly the files that it names. Nothing else is downloaded."""
-        install = (f"--python={folder}/bin/python", "install", "--compile", "--no-deps")
+        install = (
+            f"--python={folder}/bin/python",
+            "install",
+            "--compile",
+            "--no-deps",
+            "--only-binary=:all:",
+        )
         self._run(*install, *self._by_hashes(libraries.wheels))
         # A library that publishes only its source has no wheel with a known hash. Its wheel may be in a
         # folder of the user's, or the library may be shared with the version before. If not, build it.
         sources = [f"{name}=={version}" for name, version in versions_in(libraries.sources)]
-        local = (*install, "--no-index", "--only-binary=:all:", str(wheel.path), *sources)
+        local = (*install, "--no-index", str(wheel.path), *sources)
         try:
             self._run(*local)
         except InstallationError:

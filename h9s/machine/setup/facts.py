@@ -21,6 +21,8 @@ _OTHER_PYTHONS = [f"/usr/bin/python3.{minor}" for minor in range(NEWEST_PYTHON[1
 _DESCRIBE_PYTHON = (
     "import sys, importlib.util as u; print(sys.version_info[1], u.find_spec(sys.argv[1]) is not None)"
 )
+#: The state of a listening socket in /proc/net/tcp, where all numbers are hexadecimal.
+_LISTENING = "0A"
 #: Each line of its output is `NAME=VALUE`.
 SCRIPT = f"""
 [ ! -e /etc/os-release ] || . /etc/os-release
@@ -29,14 +31,19 @@ echo "distribution=$ID"
 echo "like=$ID_LIKE"
 echo "release=$VERSION_ID"
 echo "architecture=$(uname -m)"
+echo "bits=$(getconf LONG_BIT)"
 echo "host_name=$(uname -n)"
 echo "boot_id=$(cat /proc/sys/kernel/random/boot_id)"
 echo "free_kib=$(df -Pk /var/lib | tail -n 1 | tr -s ' ' | cut -d ' ' -f 4)"
 [ ! -d /run/systemd/system ] || echo flag=systemd
+grep -qsw memory /sys/fs/cgroup/cgroup.controllers || [ -d /sys/fs/cgroup/memory ] || echo flag=no-memory
 [ ! -e /snap/bin/docker ] || echo flag=snap
 ! grep -qs Y /sys/module/apparmor/parameters/enabled || echo flag=apparmor
 ! systemctl is-enabled --quiet {SERVICE} 2>/dev/null || echo flag=service
 [ -z "$(dpkg --audit 2>/dev/null)" ] || echo flag=unconfigured
+cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | while read -r _ address _ state _; do
+  [ "$state" != {_LISTENING} ] || echo "port=${{address#*:}}"
+done
 for program in {" ".join(PROGRAMS)}; do
   ! command -v "$program" >/dev/null || echo "program=$program"
 done
@@ -70,6 +77,9 @@ class Facts:
     free_bytes: int = 0
     has_systemd: bool = True
     has_docker_snap: bool = False
+    has_memory_cgroup: bool = True
+    #: The TCP ports at which a program listens.
+    ports: frozenset[int] = frozenset()
     pythons: tuple[Python, ...] = ()
     #: The digest of the wheel that its h9s was installed from; "" if there is none.
     digest: str = ""
@@ -118,11 +128,14 @@ def parse_facts(destination: str, output: str) -> Facts:
             has_unconfigured_packages="unconfigured" in flags,
         ),
         host_name=single("host_name"),
-        architecture=single("architecture"),
+        # Raspberry Pi OS can have a 64-bit kernel below a 32-bit system.
+        architecture=single("architecture") + (" with 32-bit programs" if single("bits") == "32" else ""),
         boot_id=single("boot_id"),
         free_bytes=int(single("free_kib")) * 1024,
         has_systemd="systemd" in flags,
         has_docker_snap="snap" in flags,
+        has_memory_cgroup="no-memory" not in flags,
+        ports=frozenset(int(each, 16) for each in values["port"]),
         pythons=tuple(_python(*words) for each in values["python"] if len(words := each.split()) == 3),
         digest=single("digest"),
         role=str(identity.get("role", "")),

@@ -36,8 +36,20 @@ PROGRAMS = {
 }
 #: The first release of Debian in which Docker's command line is a package of its own.
 _FIRST_WITH_DOCKER_CLI = 13
-#: A new machine often installs its updates just now, so wait for that.
-_APT_GET = "apt-get --yes --quiet --option DPkg::Lock::Timeout=900"
+#: A new machine often installs its updates just now, so both commands wait for apt's locks. `update`
+#: cannot do that by itself. It also fails if only one source is broken, when the packages may still be had.
+_UPDATE = """\
+for attempt in $(seq 180); do
+  said=$(apt-get --quiet update 2>&1) && said= && break
+  echo "$said" | grep -q "Could not get lock" || break
+  sleep 5
+done
+[ -z "$said" ] || echo "warning: apt-get update has failed: $(echo "$said" | grep -m 1 ^E:)"\
+"""
+#: The plan shows no removal, so a conflict with a package that is installed has to fail.
+_INSTALL = (
+    "apt-get --yes --quiet --option DPkg::Lock::Timeout=900 install --no-remove --no-install-recommends"
+)
 
 
 @dataclass(frozen=True)
@@ -83,12 +95,12 @@ def _has_docker_cli_package(system: System) -> bool:
 
 def install_script(system: System, packages: Sequence[str]) -> str:
     """Return the shell script that installs these packages on a known system."""
-    lines = ["export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1", "exec </dev/null"]
+    lines = ["export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 LC_ALL=C.UTF-8", "exec </dev/null"]
     if system.has_unconfigured_packages:
         # If another installation is still running, this fails and apt-get waits for that one. If it fails
         # for another reason, apt-get fails too, and says why.
         lines.append("dpkg --configure --pending || true")
-    lines += [f"{_APT_GET} update", f"{_APT_GET} install --no-install-recommends {' '.join(packages)}"]
+    lines += [_UPDATE, f"{_INSTALL} {' '.join(packages)}"]
     if "haproxy" in packages:
         # h9s starts its own HAProxy.
         lines.append("systemctl disable --now haproxy")

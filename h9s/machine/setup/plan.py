@@ -10,6 +10,7 @@ import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from h9s.api.volumes.replication import CLASS as REPLICATED
 from h9s.errors import RefusedError, UsageError
 from h9s.machine.bundle import ARCHITECTURES
 from h9s.machine.identity import SERVER, WORKER, Role, require_valid_name
@@ -23,8 +24,11 @@ from h9s.machine_parts.layout import Layout
 _NEEDED_GIB = 2
 _PYTHONS = "Python {}.{} to {}.{}".format(*OLDEST_PYTHON, *NEWEST_PYTHON)
 #: Only the first server is given these options. The others get the rest too, so that a server which cannot
-#: use one of them is refused.
-_OF_THE_CLUSTER = ("transport", "default-storage")
+#: use one of them is refused. The values say how to change an existing cluster.
+_OF_THE_CLUSTER = {
+    "transport": "change the transport with `howbectl edit clusternetwork cluster`",
+    "default-storage": "run `h9s server --install --default-storage {}` on a server",
+}
 
 
 @dataclass(frozen=True)
@@ -60,6 +64,11 @@ class NewMachine:
     needs_h9s: bool = True
 
     @property
+    def runs_pods(self) -> bool:
+        """Whether it will be a node."""
+        return _runs_pods(self.facts, self.role)
+
+    @property
     def needs_packages(self) -> bool:
         """Whether the package manager has work to do."""
         system = self.facts.system
@@ -88,16 +97,18 @@ def make_plan(request: Request, machines: Sequence[Facts]) -> Plan:
         each.role == SERVER and each.configuration.get("ingress") for each in members
     )
     new = []
-    problems = list(_conflicts(machines))
+    problems = [*_conflicts(machines), *_other_cluster_options(members, request)]
     for facts in machines:
         role: Role = SERVER if facts.destination in request.servers else WORKER
         found = list(_wrong_role(facts, role))
         if facts.is_set_up:
             found += _other_options(facts, request) if facts.role == SERVER else []
         else:
+            runs_pods = _runs_pods(facts, role)
             runs_ingress = (role == SERVER and has_ingress) or bool(facts.configuration.get("ingress"))
-            programs = missing_programs(facts.system, has_ingress=runs_ingress)
+            programs = missing_programs(facts.system, has_ingress=runs_ingress) if runs_pods else []
             found += [*_unsuitable(facts), *_missing_by_hand(facts, programs)]
+            found += _unsuitable_for_pods(facts, runs_ingress=runs_ingress) if runs_pods else []
             new.append(_new_machine(facts, role, programs, digest=request.digest))
         problems += [f"{facts.destination}: {problem}" for problem in found]
     plan = Plan(request, members, tuple(new))
@@ -116,6 +127,10 @@ def refuse(problems: Sequence[str]) -> None:
     if problems:
         lines = (f"  - {problem}".replace("\n", "\n    ") for problem in problems)
         raise RefusedError("\n".join(["nothing was changed, because of these problems:", *lines]))
+
+
+def _runs_pods(facts: Facts, role: Role) -> bool:
+    return role == WORKER or facts.configuration.get("worker") is not False
 
 
 def _new_machine(facts: Facts, role: Role, programs: Sequence[Program], *, digest: str) -> NewMachine:
@@ -171,32 +186,40 @@ def _wrong_role(facts: Facts, role: Role) -> Iterator[str]:
 
 def _other_options(server: Facts, request: Request) -> Iterator[str]:
     """Yield a problem if a server that is set up lacks an option that the user asks for."""
-    has = server.configuration
-    present = {
-        "vip": has.get("vip"),
-        "ingress": has.get("ingress"),
-        "acme-email": has.get("acmeEmail"),
-        # Only the first server has these two in its file, so the others cannot differ.
-        "transport": (has.get("network") or {}).get("transport") or request.options.get("transport"),
-        "default-storage": has.get("defaultStorage") or request.options.get("default-storage"),
-    }
-    other = [_as_argument(name, value) for name, value in request.options.items() if present[name] != value]
-    if other:
+    wanted = {name: value for name, value in request.options.items() if name not in _OF_THE_CLUSTER}
+    if other := [
+        _as_argument(name, value) for name, value in wanted.items() if _setting(server, name) != value
+    ]:
         yield (
             f"it is already a server, without {shlex.join(other)}, and this command does not change servers: "
             f"leave that out, or run `h9s server --install {shlex.join(other)}` there"
         )
 
 
+def _other_cluster_options(members: Sequence[Facts], request: Request) -> Iterator[str]:
+    """Yield a problem if the cluster exists, and was not created with an option that the user asks for. Only
+    its first server has such an option in its file."""
+    servers = [each for each in members if each.role == SERVER]
+    for name, remedy in _OF_THE_CLUSTER.items():
+        value = request.options.get(name)
+        if servers and value and all(_setting(each, name) != value for each in servers):
+            yield f"--{name} is only for a new cluster: leave it out, and {remedy.format(value)}"
+
+
+def _setting(facts: Facts, option: str) -> object:
+    """Return the value that a machine's config.yaml has for an option, or None."""
+    if option == "transport":
+        return (facts.configuration.get("network") or {}).get("transport")
+    first, *others = option.split("-")
+    return facts.configuration.get(first + "".join(map(str.capitalize, others)))
+
+
 def _unsuitable(facts: Facts) -> Iterator[str]:
-    """Yield what no installation of packages would mend. `h9s server` later checks the kernel, Docker and the
-    ports."""
+    """Yield what no installation of packages would mend. `h9s server` checks more, once it is installed."""
     if not facts.has_systemd:
         yield "it does not run systemd: install h9s there by hand, and start it with its service manager"
     if facts.architecture not in ARCHITECTURES:
         yield f"it has a system for {facts.architecture}, but h9s needs one for x86-64 or arm64"
-    if facts.has_docker_snap:
-        yield "h9s cannot use Docker's snap: remove it with `snap remove docker`, which deletes its data"
     if not facts.role and facts.free_bytes < _NEEDED_GIB << 30:
         yield f"only {facts.free_bytes >> 20} MiB are free in /var/lib, and {_NEEDED_GIB} GiB are needed"
     if facts.python is None and facts.pythons:
@@ -208,6 +231,19 @@ def _unsuitable(facts: Facts) -> Iterator[str]:
             f"{facts.node_name!r} cannot be the name of a node: change it with `hostnamectl set-hostname "
             f"NAME`, or set nodeName in {Layout().configuration} there"
         )
+
+
+def _unsuitable_for_pods(facts: Facts, *, runs_ingress: bool) -> Iterator[str]:
+    if facts.has_docker_snap:
+        yield "h9s cannot use Docker's snap: remove it with `snap remove docker`, which deletes its data"
+    if not facts.has_memory_cgroup:
+        yield (
+            "its kernel has no memory cgroup: add `cgroup_enable=memory cgroup_memory=1` to the kernel's "
+            "command line, which a Raspberry Pi has in /boot/firmware/cmdline.txt, and reboot"
+        )
+    # After an interrupted joining, the program that listens is h9s itself.
+    if runs_ingress and not facts.role and (taken := sorted(facts.ports & {80, 443})):
+        yield f"the Ingress needs port {taken[0]}, which is in use: stop that program, or leave out --ingress"
 
 
 def no_python(facts: Facts) -> str:
@@ -273,19 +309,20 @@ def _changes(machine: NewMachine, plan: Plan) -> Iterator[str]:
     yield f"become the {machine.role} {facts.node_name} of {cluster}{options}"
 
 
-def choose_first_server(plan: Plan, volume_problems: Mapping[str, str]) -> tuple[NewMachine, list[str]]:
-    """Return the server that creates the cluster, and its arguments. `volume_problems` says by destination
-    why a machine cannot keep replicated volumes, with "" if it can.
+def choose_first_server(plan: Plan, volume_problems: Mapping[str, str]) -> tuple[NewMachine, str]:
+    """Return the server that creates the cluster, and the cluster's default storage class, or "" for the
+    usual one. `volume_problems` says by destination why a node cannot keep replicated volumes, with "" if it
+    can.
 
-    Volumes are replicated by default if two machines can keep them. The first server has to be one of them,
-    because `h9s server` refuses the option on others.
+    Unless the user has chosen a class, volumes are replicated if two nodes can keep them. The first server
+    must not be a node that cannot, because `h9s server` would refuse that.
     """
     servers = [each for each in plan.new if each.role == SERVER]
-    able = [each for each in plan.new if volume_problems.get(each.facts.destination) == ""]
     # A server whose set-up was interrupted may have created the cluster already.
     begun = [each for each in servers if each.facts.role]
-    first = next(each for each in (*begun, *able, *servers) if each.role == SERVER)
-    arguments = plan.request.server_arguments(is_first=True)
-    if "default-storage" not in plan.request.options and first in able and len(able) > 1:
-        arguments.append("--default-storage=replicated")
-    return first, arguments
+    unhindered = [each for each in servers if not volume_problems.get(each.facts.destination)]
+    first = (begun or unhindered or servers)[0]
+    if chosen := plan.request.options.get("default-storage") or _setting(first.facts, "default-storage"):
+        return first, str(chosen)
+    able = [destination for destination, problem in volume_problems.items() if not problem]
+    return first, REPLICATED if first in unhindered and len(able) > 1 else ""

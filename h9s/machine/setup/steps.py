@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import TypeVar
 
+from h9s.api.volumes.replication import CLASS as REPLICATED
 from h9s.errors import CommandError, H9sError
 from h9s.machine.bundle import FOLDER, INSTALLER
 from h9s.machine.identity import SERVER, WORKER
@@ -129,10 +130,9 @@ class Steps:
         script = install_script(machine.facts.system, machine.packages)
         done = await self._connection(machine).run(script)
         if done.code:
-            end = "\n".join(done.output.strip().splitlines()[-10:])
+            end = "\n".join(done.output.strip().splitlines()[-20:])
             raise CommandError(f"the packages could not be installed:\n{end}")
-        # The packages' own warnings are about their configuration, and need no action.
-        return ""
+        return done.output
 
     async def _install_h9s(self, machine: NewMachine) -> str:
         connection = self._connection(machine)
@@ -151,10 +151,13 @@ class Steps:
 
     async def _create_cluster(self) -> str:
         """Start the first server, and return its destination."""
-        problems = await self._step("kernels", self._plan.new, self._volume_problem)
-        first, arguments = choose_first_server(self._plan, problems)
-        self._explain_volumes(problems, arguments)
-        command = ["h9s", "server", "--install", *arguments]
+        with_pods = [each for each in self._plan.new if each.runs_pods]
+        problems = await self._step("kernels", with_pods, self._volume_problem)
+        first, storage = choose_first_server(self._plan, problems)
+        self._explain_volumes(problems, storage)
+        command = ["h9s", "server", "--install", *self._plan.request.server_arguments(is_first=True)]
+        if storage and "default-storage" not in self._plan.request.options:
+            command.append(f"--default-storage={storage}")
         await self._step("first server", [first], lambda machine: self._start(machine, command))
         return first.facts.destination
 
@@ -162,13 +165,14 @@ class Steps:
         output = await self._connection(machine).output(_VOLUME_PROBLEM, what="h9s does not start")
         return output.strip()
 
-    def _explain_volumes(self, problems: Mapping[str, str], arguments: Sequence[str]) -> None:
-        if "--default-storage=local-path" in arguments:
+    def _explain_volumes(self, problems: Mapping[str, str], chosen: str) -> None:
+        """`chosen` is the new cluster's default storage class, or "" if it gets no other than the usual."""
+        if chosen not in ("", REPLICATED):
             return
         for destination, problem in problems.items():
             if problem:
                 self._say(f"warning: {destination} cannot keep replicated volumes: {problem}")
-        if "--default-storage=replicated" in arguments:
+        if chosen:
             self._say("New volumes are replicated.")
         else:
             self._say(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import socket
 import subprocess
 from base64 import b64encode
 from dataclasses import replace
@@ -95,6 +97,7 @@ def test_all_problems_are_reported_at_once():
         machine("pi1", node_name="raspberrypi", architecture="armv7l"),
         machine("pi2", node_name="raspberrypi", free_bytes=100 << 20),
         machine("snap", has_docker_snap=True, has_systemd=False, node_name="my_box"),
+        machine("stock", has_memory_cgroup=False, ports=frozenset({443}), configuration={"ingress": True}),
         member("w", role="worker"),
         member("other", cluster_id="c2"),
     )
@@ -104,6 +107,8 @@ def test_all_problems_are_reported_at_once():
         "pi1: it has a system for armv7l",
         "pi2: only 100 MiB",
         "Docker's snap",
+        "stock: its kernel has no memory cgroup",
+        "stock: the Ingress needs port 443",
         "does not run systemd",
         "'my_box' cannot be the name",
         "w: it is already a worker: name it with --worker",
@@ -117,6 +122,42 @@ def test_machines_that_are_set_up_are_never_changed():
     assert plan_for(server, vip="10.0.0.9", ingress=True).new == ()
     assert "without --vip=10.0.0.8," in refusal(server, vip="10.0.0.8", ingress=True)
     assert "m1 runs h9s 0.9, but this computer has 1.0" in refusal(server, machine("m2"))
+
+
+def test_an_option_for_a_new_cluster_is_never_ignored():
+    first, second = member("m1", configuration={"network": {"transport": "vxlan"}}), member("m2")
+    assert plan_for(first, second, transport="vxlan").new == ()
+    assert "--transport is only for a new cluster" in refusal(first, second, transport="wireguard")
+    assert "--default-storage replicated` on" in refusal(first, second, **{"default-storage": "replicated"})
+
+
+def test_settings_that_were_written_beforehand_count():
+    witness = machine("m1", configuration={"worker": False, "defaultStorage": "local-path"})
+    plan = plan_for(witness, machine("m2"), machine("m3"))
+    assert plan.new[0].packages == ("python3-venv",)
+    assert choose_first_server(plan, {"m2": "", "m3": ""}) == (plan.new[0], "local-path")
+
+
+def test_apt_waits_for_its_lock_and_survives_a_broken_source(tmp_path):
+    fakes = {
+        "sleep": "true",
+        "apt-get": """
+            echo "$*" >>calls
+            case $(wc -l <calls) in
+              1) echo 'E: Could not get lock /var/lib/apt/lists/lock'; exit 100 ;;
+              2) echo 'E: The repository cdrom: has no Release file'; exit 100 ;;
+            esac
+        """,
+    }
+    for name, script in fakes.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    command, path = ["sh", "-ec", install_script(DEBIAN_13, ["restic"])], f"{tmp_path}:{os.defpath}"
+    said = subprocess.check_output(command, cwd=tmp_path, env={"PATH": path}, text=True)
+    assert said == "warning: apt-get update has failed: E: The repository cdrom: has no Release file\n"
+    *updates, install = (tmp_path / "calls").read_text().splitlines()
+    assert len(updates) == 2
+    assert install.endswith("install --no-remove --no-install-recommends restic")
 
 
 def test_no_new_cluster_is_created_beside_the_one_of_a_worker():
@@ -140,25 +181,26 @@ def test_interrupted_steps_are_finished():
 
 
 @pytest.mark.parametrize(
-    ("able", "options", "first", "arguments"),
+    ("able", "options", "first", "storage"),
     [
-        ("m1 m2 w", {}, "m1", ["--default-storage=replicated"]),
-        ("m2 w", {}, "m2", ["--default-storage=replicated"]),
-        ("m2", {}, "m2", []),
-        ("", {}, "m1", []),
-        ("m1 m2", {"default-storage": "local-path"}, "m1", ["--default-storage=local-path"]),
+        ("m1 m2 w", {}, "m1", "replicated"),
+        ("m2 w", {}, "m2", "replicated"),
+        ("m2", {}, "m2", ""),
+        ("", {}, "m1", ""),
+        ("m1 m2", {"default-storage": "local-path"}, "m1", "local-path"),
     ],
 )
-def test_volumes_are_replicated_if_two_machines_can(able, options, first, arguments):
+def test_volumes_are_replicated_if_two_machines_can(able, options, first, storage):
     plan = plan_for(machine("m1"), machine("m2"), machine("w"), workers=["w"], **options)
     problems = {name: "" if name in able.split() else "no DRBD" for name in ("m1", "m2", "w")}
     chosen, found = choose_first_server(plan, problems)
-    assert (chosen.facts.destination, found) == (first, arguments)
+    assert (chosen.facts.destination, found) == (first, storage)
 
 
 def test_the_script_describes_this_machine():
-    output = subprocess.run(["sh", "-ec", SCRIPT], capture_output=True, text=True, check=True).stdout
-    facts = parse_facts("here", output)
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        facts = parse_facts("here", subprocess.check_output(["sh", "-ec", SCRIPT], text=True))
+        assert server.getsockname()[1] in facts.ports
     assert facts.free_bytes > 0
     assert len(facts.boot_id) == 36
     assert facts.host_name == subprocess.check_output(["uname", "-n"], text=True).strip()
