@@ -8,7 +8,7 @@ from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api.kinds import ApiObject
-from h9s.api.volumes import pools, replication, storage
+from h9s.api.volumes import replication, storage
 from h9s.diagnosis.copies import Copies
 from h9s.diagnosis.snapshot import Snapshot
 from h9s.diagnosis.verdict import Verdict, warning
@@ -17,7 +17,7 @@ from h9s.diagnosis.verdict import Verdict, warning
 def volume_findings(nodes: Sequence[Node], snapshot: Snapshot) -> list[Verdict]:
     """Return the findings about volumes. All are warnings, since a single copy may be intended. Raises
     UnreadError."""
-    return [*_only_copies(nodes, snapshot), *_offers(nodes, snapshot), *_lost_pools(nodes, snapshot)]
+    return [*_only_copies(nodes, snapshot), *_offers(nodes, snapshot)]
 
 
 def _only_copies(nodes: Sequence[Node], snapshot: Snapshot) -> Iterator[Verdict]:
@@ -37,19 +37,6 @@ def _only_copies(nodes: Sequence[Node], snapshot: Snapshot) -> Iterator[Verdict]
             f"if one node is lost, so is the only copy of {names}",
             "use a claim with the storage class replicated",
         )
-
-
-def _lost_pools(nodes: Sequence[Node], snapshot: Snapshot) -> Iterator[Verdict]:
-    """Yield a warning for each pool that has local volumes, and that its node cannot use."""
-    own = {node.metadata.name: pools.of_node(node) for node in nodes}
-    waiting: dict[tuple[str, str], list[str]] = {}
-    for volume in filter(storage.is_local_path, snapshot.find(PersistentVolume)):
-        node, claim = volume.metadata.labels.get(storage.HOSTNAME_LABEL, ""), volume.spec.claim_ref
-        if node in own and (why := pools.problem(own[node], pools.of_volume(volume))):
-            waiting.setdefault((node, why), []).append(f"{claim.namespace}/{claim.name}")
-    for (node, why), claims in sorted(waiting.items()):
-        step = f"mount the pool's disk on {node}, and check `pools` in its /etc/h9s/config.yaml"
-        yield warning(f"{node} cannot reach {', '.join(sorted(claims))}: {why}", step)
 
 
 def _name(obj: ApiObject) -> str:
