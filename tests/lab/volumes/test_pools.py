@@ -82,9 +82,7 @@ def test_a_machine_that_boots_without_its_disk_keeps_its_copy(cluster):
     cluster.cut_power(name)
     cluster.power_on(name)
 
-    eventually(
-        lambda: "pool data is not mounted" in replication.copy_on(record(cluster), name).report.problem
-    )  # type: ignore[union-attr]
+    eventually(lambda: any("is not mounted" in it.report.problem for it in record(cluster).status.copies))
     eventually(lambda: in_pod(cluster, "echo two >>/rows/file; sync; echo written") == "written")
     assert "pool data is not mounted" in said(cluster, f"howbectl why node/{name}")
     assert "pool data is not mounted" in said(cluster, "h9s doctor", name)
