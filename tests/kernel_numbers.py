@@ -70,8 +70,8 @@ CONSTANTS: Mapping[str, str] = {
     "kubelet.network.probe_endpoint": """_IP_RECVERR _SO_RCVBUFFORCE _UNREACHABLE=ICMP_DEST_UNREACH
         _NO_HOST=ICMP_HOST_UNREACH""",
     "kubelet.network.probe_line": "IP_MTU",
-    "kubelet.process.mount_namespace": """CLONE_NEWNS MS_RDONLY MS_REMOUNT MS_BIND MS_REC MS_PRIVATE
-        KEPT_FLAGS=MS_NOSUID|MS_NODEV|MS_NOEXEC KEPT_FLAGS=ST_NOSUID|ST_NODEV|ST_NOEXEC""",
+    "kubelet.process.mount_namespace": """CLONE_FS CLONE_NEWNS MS_RDONLY MS_REMOUNT MS_BIND MS_REC
+        MS_PRIVATE KEPT_FLAGS=MS_NOSUID|MS_NODEV|MS_NOEXEC KEPT_FLAGS=ST_NOSUID|ST_NODEV|ST_NOEXEC""",
     "kubelet.process.shim": "PR_SET_PDEATHSIG PR_SET_CHILD_SUBREAPER SYS_PIDFD_OPEN=SYS_pidfd_open",
     "kubelet.replication.files": """_FS_IOC_SETFLAGS _FS_IOC_GETFLAGS _FS_SYNC_FL _FS_NOCOW_FL
         _EXT4_MAGIC=EXT4_SUPER_MAGIC""",

@@ -19,20 +19,20 @@ from pathlib import Path
 from cluster.lab.bare.system import SUITE, bootstrap, cached
 from cluster.lab.machines import Machine, run_here
 from h9s.errors import H9sError
+from h9s.machine.bundle import download_libraries
+from h9s.machine.installation import Pip, Wheel
 
 _PACKAGES = (
     *("base-files", "base-passwd", "bash", "dash", "coreutils", "util-linux", "libstdc++6"),
     *("python3", "python3-venv", "busybox-static"),
 )
-#: An ordinary user of the machine, who owns its files.
-_USER = 1000
 _FILES = {
-    "etc/passwd": f"root:x:0:0::/root:/bin/bash\nuser:x:{_USER}:{_USER}::/home/user:/bin/bash\n",
-    "etc/group": f"root:x:0:\nuser:x:{_USER}:\n",
+    "etc/passwd": "root:x:0:0::/root:/bin/bash\n",
+    "etc/group": "root:x:0:\n",
     "etc/hosts": "127.0.0.1 localhost arm64\n",
     "etc/pip.conf": "[global]\nno-index = true\ndisable-pip-version-check = true\n",
 }
-_PATH = "PATH=/usr/local/bin:/usr/sbin:/usr/bin"
+_ENVIRONMENT = ("PATH=/usr/local/bin:/usr/sbin:/usr/bin", "HOME=/root", "LANG=C.UTF-8")
 
 # The first 20 bytes of an ELF file for arm64, and the bits of them that must match.
 _MAGIC = bytes.fromhex("7f454c46 02 01 01 00 0000000000000000 0200 b700")
@@ -46,9 +46,14 @@ mount -t proc proc /proc
 for folder in proc dev sys; do mount --rbind /$folder {root}/$folder; done
 exec unshare --map-root-user --mount sh -ec {register}
 """
+# With chroot in place of pivot_root, the processes that enter a pod's mounts would see this machine's files.
 _REGISTER = """\
-mount -t binfmt_misc binfmt_misc /proc/sys/fs/binfmt_misc || {{ echo 'this needs Linux 6.7' >&2; exit 1; }}
-printf %s {rule} >/proc/sys/fs/binfmt_misc/register
+mount --rbind {root} {root}
+cd {root}
+mount -t binfmt_misc binfmt_misc proc/sys/fs/binfmt_misc || {{ echo 'this needs Linux 6.7' >&2; exit 1; }}
+printf %s {rule} >proc/sys/fs/binfmt_misc/register
+pivot_root . mnt
+/usr/bin/busybox umount -l /mnt
 echo ready
 exec env --ignore-signal=CHLD sleep infinity >/dev/null 2>&1
 """
@@ -63,26 +68,19 @@ class Arm64Machine(Machine):
     def inside(self, command: Sequence[str], *, network_only: bool = False) -> list[str]:
         if network_only:
             return super().inside(command, network_only=True)
-        return self._entered([], "/root", command)
-
-    def as_user(self, command: Sequence[str]) -> list[str]:
-        """Return the command line that runs a command in the machine as an ordinary user."""
-        return self._entered([f"--map-user={_USER}", f"--map-group={_USER}"], "/home/user", command)
-
-    def _entered(self, user: Sequence[str], home: str, command: Sequence[str]) -> list[str]:
         namespaces = ("--user", "--preserve-credentials", "--mount", "--pid", "--net", "--uts")
         return [
             *("nsenter", f"--target={self.pid}", *namespaces),
-            *("unshare", *user, f"--root={self.root}", f"--wd={home}"),
-            *("/usr/bin/env", "--ignore-environment", _PATH, f"HOME={home}", "LANG=C.UTF-8", *command),
+            *("/usr/bin/env", "--ignore-environment", *_ENVIRONMENT, *command),
         ]
 
     def _first_process(self) -> list[str]:
         # With the flag F, the kernel opens the emulator now, so it need not be in the root. With P, a program
         # keeps the name that it was called by.
         rule = f":arm64:M::{_escaped(_MAGIC)}:{_escaped(_MASK)}:{provide_emulator()}:FP"
-        register = _REGISTER.format(rule=shlex.quote(rule))
-        script = _FIRST_PROCESS.format(root=shlex.quote(str(self.root)), register=shlex.quote(register))
+        root = shlex.quote(str(self.root))
+        register = _REGISTER.format(root=root, rule=shlex.quote(rule))
+        script = _FIRST_PROCESS.format(root=root, register=shlex.quote(register))
         return ["sh", "-c", script]
 
 
@@ -114,10 +112,22 @@ def provide_emulator() -> Path:
     return cached("qemu-user", (SUITE,), _build_emulator) / "qemu-aarch64"
 
 
+def provide_libraries(wheel: Wheel, pip: Pip) -> Path:
+    """Return a folder with the wheels that this h9s needs on the system, as `h9s bundle` gets them. Raises
+    H9sError."""
+    python = (provide_arm64_system() / "usr/bin/python3").readlink().name
+    minor = int(python.removeprefix("python3."))
+
+    def download(folder: Path) -> None:
+        download_libraries(wheel, folder, pip, minors=[minor], architectures=["aarch64"])
+
+    return cached("arm64-libraries", (python, repr(wheel.libraries)), download)
+
+
 def _build_system(root: Path) -> None:
     # The packages are only unpacked, because their scripts would need the emulator.
     bootstrap(root, "--variant=extract", "--architectures=arm64", f"--include={','.join(_PACKAGES)}")
-    for folder in ("home/user", "opt", "usr/local/bin", "mnt"):
+    for folder in ("opt", "usr/local/bin", "mnt"):
         (root / folder).mkdir(parents=True, exist_ok=True)
     for name, text in _FILES.items():
         (root / name).write_text(text)

@@ -21,6 +21,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
+CLONE_FS = 0x00000200
 CLONE_NEWNS = 0x00020000
 #: Flags of mount(2).
 MS_RDONLY = 1
@@ -183,6 +184,8 @@ def join(pid: str) -> None:
     """Enter the mount namespace and root directory of the process `pid`. Raises OSError."""
     root = os.open(f"/proc/{pid}/root", os.O_PATH)
     namespace = os.open(f"/proc/{pid}/ns/mnt", os.O_RDONLY)
+    # setns(2) fails while another thread shares the root directory, and QEMU's user mode has such a thread.
+    call("unshare", libc.unshare(CLONE_FS))
     call("setns", libc.setns(namespace, CLONE_NEWNS))
     os.fchdir(root)
     os.chroot(".")

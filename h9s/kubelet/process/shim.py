@@ -327,7 +327,8 @@ def report_failure() -> None:
 def process_record(pid: int) -> dict[str, Any]:
     """Return the pid, and the start time in clock ticks since the boot, by which a reused pid is
     recognized."""
-    with open(f"/proc/{pid}/stat", "rb") as file:
+    # The main thread has the same start time. QEMU's user mode makes up that in a process's own file.
+    with open(f"/proc/{pid}/task/{pid}/stat", "rb") as file:
         # The start time is field 22, the 20th after the program's name. The name is in parentheses, and may
         # itself contain spaces and parentheses.
         start_ticks = int(file.read().rpartition(b")")[2].split()[19])
