@@ -173,7 +173,7 @@ async def test_nothing_is_written_in_the_place_of_a_disk(world: TwoNodes, disk: 
     await world.plane.apply(POD % ("second", "Always"))
     await world.plane.apply((POD % ("third", "Always")).replace("spec:", "spec:\n  nodeName: n2"))
     for name in ("second", "third"):
-        await world.until(lambda name=name: "is not mounted" in str(world.plane.get(Pod, name).status))  # type: ignore[misc]
+        await world.until(lambda name=name: "is not mounted" in str(world.plane.get(Pod, name).status))
     assert "is not mounted" in (await world.snapshot("t")).status.message
     assert "is not mounted" in await world.restore()
     assert "is not mounted" in await move(world, pool="default")
