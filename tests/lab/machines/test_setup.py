@@ -120,7 +120,7 @@ def test_an_interrupted_run_is_continued(lab, setup):
             assert "Run the same command again to continue\n" in said, said
             assert "Traceback" not in said
 
-    interrupt_when("h3", "pgrep -x dpkg")
+    interrupt_when("h3", "pgrep -f 'dpk[g] .*--unpack'")
     interrupt_when("h2", "ls /var/lib/h9s/machine.yaml 2>/dev/null")
     said = on_laptop(lab, f"{setup} --yes")
     print(said)
