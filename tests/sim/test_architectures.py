@@ -131,6 +131,28 @@ def test_an_image_that_only_names_the_wrong_architecture_runs(mixed):
         assert (running_on(world), listing(world)) == (list(NAMES), set())
 
 
+def test_in_a_cluster_of_one_platform_every_image_gets_its_try(mixed):
+    @mixed
+    async def _(world):
+        world.engines[NAMES[-1]].architecture = "arm64"
+        await world.restart_howbelets()
+        await world.run(app(3))
+        assert (running_on(world), listing(world)) == (list(NAMES), set())
+
+
+def test_an_image_that_names_the_wrong_architecture_vouches_for_no_other(mixed):
+    @mixed
+    async def _(world):
+        world.registry.architectures, world.registry.label = ["amd64", "arm64"], "amd64"
+        made = app(3)
+        await world.run(made)
+        await world.restart_howbelets()
+        world.registry.version, world.registry.architectures = 2, ["amd64"]
+        await world.annotate(made, restarted="now")
+        await world.rest()
+        assert running_on(world) == ["n3"] * 3
+
+
 def test_an_update_is_pulled_on_a_node_that_can_run_it_or_else_refused(mixed):
     @mixed
     async def _(world):
