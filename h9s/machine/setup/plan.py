@@ -181,7 +181,7 @@ def _names(machines: Sequence[Facts]) -> str:
 def _wrong_role(facts: Facts, role: Role) -> Iterator[str]:
     if facts.role not in ("", role):
         place = "with --worker" if facts.role == WORKER else "without --worker"
-        yield f"it is already a {facts.role}: name it {place}, or remove it with `h9s uninstall` first"
+        yield f"it is already a {facts.role}: name it {place}"
 
 
 def _other_options(server: Facts, request: Request) -> Iterator[str]:

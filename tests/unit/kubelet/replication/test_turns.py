@@ -199,7 +199,7 @@ def test_growth_that_keeps_failing_lets_the_resync_end():
     seen, clock = observed(record, "a", device), SimpleNamespace(now=0.0)
     clock.wall = clock.monotonic = lambda: clock.now
     copy = SimpleNamespace(attachment=seen.attachment, files=seen.files, stack=SimpleNamespace(resource="v"))
-    copy.damage, copy.is_mounted, copy.needs_repair = "", True, False
+    copy.damage, copy.is_mounted, copy.needs_repair, copy.lacks_disk = "", True, False, False
     worker = VolumeWorker(cast("Any", copy), node="a", clock=cast("Any", clock))
     worker.full_at_bytes, steps = record.status.size_bytes, list[Step]()
     for clock.now in range(100):
