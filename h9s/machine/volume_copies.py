@@ -15,7 +15,7 @@ from h9s.client.client import Client
 from h9s.errors import H9sError, RefusedError
 from h9s.kubelet.kernel.linux_mounts import mounts_below
 from h9s.kubelet.replication import drbd
-from h9s.kubelet.replication.files import CopyFiles, pool_stores
+from h9s.kubelet.replication.files import all_stores
 from h9s.machine_parts.layout import HOWBELET, Layout
 
 #: Each copy keeps a note beside its data, which says to which volume it belongs. These are the notes by the
@@ -33,8 +33,7 @@ class Obstacle(NamedTuple):
 
 def read_notes(layout: Layout) -> Notes:
     """Return the copies on those of this machine's disks that are mounted. The call blocks."""
-    data = layout.data(HOWBELET)
-    stores = (CopyFiles(data), *pool_stores(data).values())
+    stores = all_stores(layout.data(HOWBELET))
     return {folder: note for store in stores for folder, note in store.notes().items()}
 
 

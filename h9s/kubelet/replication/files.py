@@ -255,6 +255,14 @@ def pool_stores(data_dir: Path, directories: Mapping[str, Path] | None = None) -
     }
 
 
+def all_stores(data_dir: Path) -> list[CopyFiles]:
+    """Return the default pool's store, and one for each directory that a pool has ever had. A pool whose
+    folder was changed has several. The call blocks, and raises OSError."""
+    noted = pool_disks.noted_directories(data_dir)
+    others = (CopyFiles(data_dir, pool=name, pool_directory=it.resolve()) for it, name in noted.items())
+    return [CopyFiles(data_dir), *others]
+
+
 def _overwrite_in_place(folder: Path) -> None:
     """Turn off copy-on-write for the folder's files. Otherwise Btrfs needs free space for each write to them,
     preallocated or not."""

@@ -27,7 +27,7 @@ from h9s.files import presence
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.kernel import pool_disks
 from h9s.kubelet.replication import block_devices, drbd, fence_trial, fencing, firewall, support
-from h9s.kubelet.replication.files import MIB, CopyFiles, pool_stores
+from h9s.kubelet.replication.files import MIB, CopyFiles, all_stores, pool_stores
 from h9s.kubelet.replication.initialization import Initializer
 from h9s.kubelet.replication.observed import Device, Paths, Step
 from h9s.kubelet.replication.rollbacks import RollbackCounter
@@ -328,17 +328,19 @@ async def detach_all(data_dir: Path) -> None:
     async def spare(_: Collection[str]) -> None:
         """Kill nothing, because no pod is left."""
 
-    stores = {"": store} | pool_stores(data_dir)
+    stores = all_stores(data_dir)
+    # Devices are found by the end of a copy's path, so any directory of its pool will do to detach it.
+    by_pool = {each.pool: each for each in stores}
     for attachment in block_devices.attachments():
         copy = LocalCopy(
-            attachment.volume, stores.get(attachment.pool, store), rng=system_random(), kill=spare
+            attachment.volume, by_pool.get(attachment.pool, store), rng=system_random(), kill=spare
         )
         copy.take_up(None, attachment)
         if copy.stack.state().is_frozen:
             await copy.depose()
         await copy.detach()
     # A howbelet that ends while it detaches leaves devices without an attachment.
-    for each in stores.values():
+    for each in stores:
         for note in filter(None, each.notes().values()):
             name, port = note.record.metadata.name, note.record.spec.port
             await block_devices.DeviceStack(each, name, note.copy_id, port).remove_devices()

@@ -119,3 +119,16 @@ def test_of_a_pool_only_the_directory_of_h9s_goes(machine, tmp_path, keep_copies
     assert not (directory / "local-path").exists()
     assert machine.copy.exists() == directory.exists() == keep_copies
     assert "NOT removed" in uninstall._empty_pool(absent, keep=())
+
+
+def test_copies_are_found_in_every_folder_that_a_pool_has_had(tmp_path):
+    layout = Layout(tmp_path / "etc", tmp_path / "state", tmp_path / "run")
+    layout.data(HOWBELET).mkdir(parents=True)
+    copies = set()
+    for disk in ("a", "b", "a"):
+        directory = tmp_path / disk / "h9s-n1"
+        copy = directory / "replicated" / "copies" / f"pv.{disk}"
+        copy.mkdir(parents=True, exist_ok=True)
+        copies.add(copy)
+        pool_disks.take_into_use("data", directory, layout.data(HOWBELET))
+    assert set(volume_copies.read_notes(layout)) == copies
