@@ -32,7 +32,7 @@ def clone_findings(files: MachineFiles, *, clock: Clock) -> list[Verdict]:
 def _set_aside(files: MachineFiles) -> Iterator[Verdict]:
     layout = files.layout
     # A copy that was outlived is reported with its volume.
-    folders = copies.CopyFiles(layout.data(HOWBELET)).folders_set_aside()
+    folders = [it for store in copies.all_stores(layout.data(HOWBELET)) for it in store.folders_set_aside()]
     old = [each for each in folders if not each.name.endswith(copies.OUTLIVED)]
     if files.apiserver is not None:
         old += sorted(files.apiserver.data_dir.glob(f"{SET_ASIDE}/*{ROLLED_BACK}"))

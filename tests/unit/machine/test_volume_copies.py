@@ -11,6 +11,7 @@ from h9s.clock import SystemClock
 from h9s.errors import RefusedError, TimeoutExpiredError
 from h9s.kubelet.kernel import pool_disks
 from h9s.machine import systemd, uninstall, volume_copies
+from h9s.machine.checks import clones
 from h9s.machine.identity import WORKER, MachineIdentity
 from h9s.machine.installation import Installation
 from h9s.machine_parts.layout import HOWBELET, Layout
@@ -132,3 +133,13 @@ def test_copies_are_found_in_every_folder_that_a_pool_has_had(tmp_path):
         copies.add(copy)
         pool_disks.take_into_use("data", directory, layout.data(HOWBELET))
     assert set(volume_copies.read_notes(layout)) == copies
+
+
+def test_the_doctor_names_a_copy_that_was_set_aside_in_a_pool(machine, tmp_path):
+    directory = tmp_path / "disk" / "h9s-n1"
+    old = directory / "replicated" / "set-aside" / "pv.a1"
+    old.mkdir(parents=True)
+    pool_disks.take_into_use("data", directory, machine.layout.data(HOWBELET))
+    files = Mock(layout=machine.layout, apiserver=None, address=None)
+    (found,) = clones.clone_findings(files, clock=SystemClock())
+    assert f"rm -r {old}" in str(found)
