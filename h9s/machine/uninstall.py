@@ -37,7 +37,6 @@ from h9s.errors import (
     TimeoutExpiredError,
     UsageError,
 )
-from h9s.files import presence
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.pause_image import IMAGE as PAUSE_IMAGE
 from h9s.kubelet.docker.slices import remove_drop_ins
@@ -169,7 +168,7 @@ class Uninstallation:
         # The pools go before the note that lists them.
         for directory, name in pool_disks.noted_directories(data).items():
             with self._progress.step(f"pool {name}") as step:
-                step.result = _empty_pool(directory, keep=kept)
+                step.result = _empty_pool(directory, data, keep=kept)
         with self._progress.step("files") as step:
             for folder in (self._layout.state, self._layout.etc, self._layout.run):
                 if folder.exists():
@@ -284,10 +283,10 @@ def _refuse_last(obstacles: list[volume_copies.Obstacle], outcome: str) -> None:
         )
 
 
-def _empty_pool(directory: Path, *, keep: Collection[Path]) -> str:
+def _empty_pool(directory: Path, data_dir: Path, *, keep: Collection[Path]) -> str:
     """Remove the directory of h9s in a pool, but not the paths `keep`. Return what was done."""
     try:
-        if not presence.is_dir(directory):
+        if not pool_disks.is_present(directory, data_dir):
             return f"NOT removed, because {directory} is not there: if its disk has it, delete it yourself"
         _remove(directory.resolve(), keep=keep)
     except OSError as error:

@@ -3,11 +3,12 @@
 The rule: h9s creates its *directory* in a pool's folder only once, while a disk is mounted at that folder,
 and notes that on the system disk. Nothing else ever creates that directory or one above it. So if the disk is
 not mounted, or another disk is in its place, the directory is missing and every write fails, however late the
-disk has gone.
+disk has gone. Another program may still create that path on the system disk. So a folder that has once been a
+mount point counts only while it is one.
 
     FOLDER/h9s-NODE/local-path/     local volumes and their snapshots
     FOLDER/h9s-NODE/replicated/     copies of replicated volumes
-    DATA_DIR/pools.json             the directories that were created, each with the name of its pool
+    DATA_DIR/pools.json             the directories that were created, each with a `_Noted`
 """
 
 from __future__ import annotations
@@ -61,6 +62,14 @@ class PoolDisks(NamedTuple):
 NO_POOLS = PoolDisks()
 
 
+class _Noted(NamedTuple):
+    """What is remembered of a directory."""
+
+    pool: str
+    #: Whether a disk was ever seen mounted right at its folder.
+    needs_mount: bool
+
+
 def directory_in(folder: Path, node: str) -> Path:
     """Return the directory of a node in a pool's folder. The call does not block."""
     return folder / f"h9s-{node}"
@@ -69,33 +78,47 @@ def directory_in(folder: Path, node: str) -> Path:
 def noted_directories(data_dir: Path) -> dict[Path, str]:
     """Return the directories that this howbelet has ever used, the oldest first, each with the name of its
     pool. Raises OSError."""
+    return {directory: noted.pool for directory, noted in _read_note(data_dir).items()}
+
+
+def is_present(directory: Path, data_dir: Path) -> bool:
+    """Return whether the directory exists, and is not a namesake in the place of its disk. Raises OSError."""
+    # This comes first, because it makes systemd mount a disk on demand.
+    if not presence.is_dir(directory):
+        return False
+    noted = _read_note(data_dir).get(directory)
+    return noted is None or not noted.needs_mount or _is_mount_point(directory.parent)
+
+
+def _read_note(data_dir: Path) -> dict[Path, _Noted]:
     try:
-        return {Path(path): name for path, name in json.loads((data_dir / _NOTE).read_bytes()).items()}
+        return {Path(path): _Noted(**it) for path, it in json.loads((data_dir / _NOTE).read_bytes()).items()}
     except FileNotFoundError:
         return {}
-    except (ValueError, AttributeError) as error:
+    except (ValueError, TypeError, AttributeError) as error:
         raise OSError(f"{data_dir / _NOTE} is damaged: {error}") from error
 
 
 def take_into_use(name: str, directory: Path, data_dir: Path) -> None:
     """Create and note the directory of a new pool, if its disk is mounted. Raises OSError."""
-    noted = noted_directories(data_dir)
-    if noted.get(directory) == name:
-        return
+    before = _read_note(data_dir).get(directory)
     if not presence.is_dir(directory):
-        if directory in noted or not _is_mount_point(directory.parent):
+        if before is not None or not _is_mount_point(directory.parent):
             return
         directory.mkdir(mode=0o711)
         sync_paths(directory.parent)
+    now = _Noted(name, (before is not None and before.needs_mount) or _is_mount_point(directory.parent))
+    if now == before:
+        return
     with _NOTING:
-        document = {str(path): pool for path, pool in noted_directories(data_dir).items()}
-        replace_file(data_dir / _NOTE, json.dumps(document | {str(directory): name}).encode())
+        document = {str(path): it._asdict() for path, it in (_read_note(data_dir) | {directory: now}).items()}
+        replace_file(data_dir / _NOTE, json.dumps(document).encode())
 
 
 def examine(directory: Path, data_dir: Path) -> Pool:
     """Return the state of the pool with this directory. Nothing is written."""
     try:
-        if not presence.is_dir(directory):
+        if not is_present(directory, data_dir):
             return Pool(str(directory), _why_missing(directory, data_dir))
         # The kernel may answer `stat` from memory, but not this, once it has given the disk up.
         os.listdir(directory)
@@ -126,6 +149,8 @@ def _why_missing(directory: Path, data_dir: Path) -> str:
             f"is not mounted (the disk at {folder} lacks {directory.name}; if the old disk is lost, "
             f"`mkdir {directory}` goes on without its data)"
         )
+    if is_known and presence.is_dir(directory):
+        return f"is not mounted (no disk is mounted at {folder}, so {directory} is not the pool's directory)"
     if is_known:
         return f"is not mounted ({directory} is missing)"
     if _is_mount_point(folder):

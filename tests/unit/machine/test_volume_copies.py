@@ -119,7 +119,7 @@ def test_of_a_pool_only_the_directory_of_h9s_goes(machine, tmp_path, keep_copies
     assert (tmp_path / "disk" / "photos").exists()
     assert not (directory / "local-path").exists()
     assert machine.copy.exists() == directory.exists() == keep_copies
-    assert "NOT removed" in uninstall._empty_pool(absent, keep=())
+    assert "NOT removed" in uninstall._empty_pool(absent, machine.layout.data(HOWBELET), keep=())
 
 
 def test_copies_are_found_in_every_folder_that_a_pool_has_had(tmp_path):

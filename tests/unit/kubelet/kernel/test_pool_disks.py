@@ -59,6 +59,15 @@ def test_only_a_person_creates_the_directory_a_second_time(machine):
     assert machine.look() == ""
 
 
+def test_a_directory_in_the_place_of_the_disk_does_not_count(machine):
+    machine.mounts[str(machine.folder)] = "ext4"
+    assert machine.look() == ""
+    del machine.mounts[str(machine.folder)]
+    assert f"is not mounted (no disk is mounted at {machine.folder}," in machine.look()
+    machine.mounts[str(machine.folder)] = "ext4"
+    assert machine.look() == ""
+
+
 def test_a_mistyped_folder_is_named(machine):
     machine.folder.rmdir()
     assert f"there is no folder {machine.folder}" in machine.look()
