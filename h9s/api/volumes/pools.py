@@ -110,6 +110,11 @@ def problem(own: Pools, name: str) -> str:
     return f"its pool {name} {own[name].problem}" if own[name].problem else ""
 
 
+def is_blamed(text: str, name: str) -> bool:
+    """Return whether the text quotes what `problem` says about a pool that the node has."""
+    return bool(name) and f"its pool {name} " in text
+
+
 def obstacle(own: Pools, name: str) -> str:
     """Return why a node with these pools cannot take a new volume in this pool; "" if it can."""
     if why := problem(own, name):

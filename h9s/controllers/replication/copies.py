@@ -19,7 +19,7 @@ from dataclasses import replace
 
 from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
 from h9s.api.network.paths import has_bad_network
-from h9s.api.volumes import blackouts, replication
+from h9s.api.volumes import blackouts, pools, replication
 from h9s.api.volumes import replication_records as records
 from h9s.api.volumes.replication import CLOSED, CLOSING, CURRENT, NEW, OPEN, copy_on, peer_of
 from h9s.controllers.replication import failover, placement
@@ -120,9 +120,18 @@ def seconds_until_replacement(observed: ObservedVolume) -> float | None:
     if absent.node_name not in observed.nodes:
         return 0.0
     limit = replication.replace_after(observed.storage_class)
-    if is_broken(absent) or _is_move_stranded(observed, absent):
+    is_lost = is_broken(absent) and not _waits_for_disk(absent, observed.record.spec.pool)
+    if is_lost or _is_move_stranded(observed, absent):
         limit = min(limit, _BROKEN_SECONDS)
     return max(limit - observed.absent_seconds, 0.0)
+
+
+def _waits_for_disk(absent: VolumeCopy, pool: str) -> bool:
+    """Return whether the copy exists, and lacks only the disk of its pool.
+
+    The copy's own report decides. The Node may say that the disk is back before the copy has noticed.
+    """
+    return bool(absent.public_key) and not absent.failure and pools.is_blamed(absent.report.problem, pool)
 
 
 def _is_move_stranded(observed: ObservedVolume, absent: VolumeCopy) -> bool:

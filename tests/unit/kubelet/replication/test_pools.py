@@ -8,6 +8,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from h9s.api.volumes import pools
+from h9s.controllers.replication.copies import seconds_until_replacement
+from h9s.controllers.replication.observed import ObservedVolume
 from h9s.kubelet.kernel.pool_disks import PoolDisks
 from h9s.kubelet.replication import reports
 from h9s.kubelet.replication.decide import decide
@@ -15,7 +18,8 @@ from h9s.kubelet.replication.drbd import StepError
 from h9s.kubelet.replication.files import MIB, pool_stores
 from h9s.kubelet.replication.observed import Commit, Observed, Step
 from h9s.kubelet.replication.steps import LocalCopy
-from tests.builders.replicated_volumes import current_record
+from tests.builders.nodes import node
+from tests.builders.replicated_volumes import current_record, stale_record
 
 
 @pytest.mark.parametrize("restored", [False, True])
@@ -54,3 +58,18 @@ async def test_the_copy_is_taken_up_when_its_disk_returns(tmp_path):
     away.rename(directory)
     await copy.carry_out(Step.FIND_DISK, Observed("n2", record))
     assert (copy.lacks_disk, copy.files and copy.files.copy_id) == (False, "a2")
+
+
+@pytest.mark.parametrize(
+    ("problem", "failure", "seconds"),
+    [("is not mounted", "", 600), ("is not mounted", "its disk has failed", 20), ("", "", 20)],
+)
+def test_a_copy_that_lacks_only_its_disk_is_awaited_like_an_absent_one(problem, failure, seconds):
+    record = stale_record()
+    record.spec.pool = "data"
+    why = pools.problem({"data": pools.Pool("/mnt/data/h9s-n2", problem)}, "data") or "drbdsetup has failed"
+    absent = record.status.copies[1]
+    absent.public_key, absent.failure = "key", failure
+    absent.report.attachment, absent.report.problem = "", f"cannot reach the copy: {why}"
+    nodes = {name: node(name) for name in ("n1", "n2")}
+    assert seconds_until_replacement(ObservedVolume(record, nodes)) == seconds
