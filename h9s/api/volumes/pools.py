@@ -88,6 +88,11 @@ def for_claim(claim: PersistentVolumeClaim, storage_class: StorageClass) -> str:
     return stored_name(claim.metadata.annotations.get(POOL) or of_class(storage_class))
 
 
+def is_chosen(claim: PersistentVolumeClaim, storage_class: StorageClass) -> bool:
+    """Return whether the claim or its class names a pool, which may be the default one."""
+    return bool(claim.metadata.annotations.get(POOL) or storage_class.parameters.get(PARAMETER))
+
+
 def after_change_of_class(pool: str, old: StorageClass, new: StorageClass) -> str:
     """Return the pool for a volume that is in `pool` and gets another class.
 

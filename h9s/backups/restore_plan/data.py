@@ -133,25 +133,28 @@ class DataPlan:
         claim_restore.spec.create_only = volume is None
         class_name = self._spec.storage_class_name or storage.class_of(current or saved)
         claim_restore.spec.storage_class_name = class_name or ""
-        claim_restore.spec.pool = self._pool_for(current or saved, volume, saved, class_name or "")
+        claim_restore.spec.pool = self._pool_for(current, volume, saved, class_name or "")
         self.deliveries[key] = Delivery(part, claim_restore=claim_restore, claim_uid=claim_uid)
         if current is None:
             self.new_claims.append(new)
 
     def _pool_for(
         self,
-        claim: PersistentVolumeClaim,
+        current: PersistentVolumeClaim | None,
         volume: PersistentVolume | None,
         saved: PersistentVolumeClaim,
         class_name: str,
     ) -> str:
-        """Return the pool for the new volume of a claim: that of its present `volume`, or else that of the
-        saved claim's volume, unless a new class decides otherwise."""
-        volume = volume or self._draft.state.find(PersistentVolume, "", saved.spec.volume_name)
+        """Return the pool for the new volume of a claim: that of its present `volume`, or else the one that
+        the `current` claim has chosen, or else that of the saved claim's volume. A new class may decide
+        otherwise."""
         old, new = (
             self._present.classes.get(name or "", StorageClass())
-            for name in (storage.class_of(claim), class_name)
+            for name in (storage.class_of(current or saved), class_name)
         )
+        if current is not None and volume is None and pools.is_chosen(current, new):
+            return pools.for_claim(current, new)
+        volume = volume or self._draft.state.find(PersistentVolume, "", saved.spec.volume_name)
         return pools.after_change_of_class("" if volume is None else pools.of_volume(volume), old, new)
 
     def _new_claim_restore(

@@ -5,6 +5,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from h9s._pb.cluster_backups_pb2 import BackupRestore, ClusterBackup
 from h9s.api.backups import backups
 from h9s.api.volumes import pools
@@ -17,14 +19,15 @@ from tests.builders.nodes import with_pool
 from tests.unit.backups.cluster_state import State
 
 
-def plan(*nodes):
+def plan(*nodes, current=None):
     claim, volume = claim_with_volume("photos")
     volume.metadata.annotations[pools.POOL] = "data"
     state = State(claim, volume)
     (part,) = Inventory(state).parts
     part.snapshot = "arrived"
+    objects = {} if current is None else {claim.metadata.uid: current}
     present = Present(
-        {}, {it.metadata.name: it for it in nodes}, {"local-path": local_path_class()}, {}, (), {}
+        objects, {it.metadata.name: it for it in nodes}, {"local-path": local_path_class()}, {}, (), {}
     )
     backup = ClusterBackup(status={"phase": backups.COMPLETE, "parts": [part]})
     return RestorePlan(BackupRestore(spec={"namespace": "shop"}), backup, state, [claim], present)
@@ -45,3 +48,14 @@ def test_without_the_pool_the_plan_says_where_the_data_goes():
 def test_the_system_disk_does_not_stand_in_for_a_disk_that_is_not_mounted():
     (missing,) = plan(with_pool(backup_node("a"), "data", problem="is not mounted")).missing
     assert "its pool data is not mounted" in missing
+
+
+@pytest.mark.parametrize(("chosen", "pool"), [("fast", "fast"), ("default", ""), ("", "data")])
+def test_a_claim_without_a_volume_gets_the_pool_that_it_has_chosen(chosen, pool):
+    current, _ = claim_with_volume("photos")
+    current.spec.volume_name = ""
+    current.metadata.annotations.clear()
+    if chosen:
+        current.metadata.annotations[pools.POOL] = chosen
+    ((delivery,),) = plan(with_pool(backup_node("a"), pool or "data"), current=current).groups
+    assert delivery.claim_restore.spec.pool == pool
