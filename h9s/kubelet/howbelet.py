@@ -49,7 +49,6 @@ from h9s.kubelet.images.runnable import RunnableImages
 from h9s.kubelet.images.standby import StandbyImages
 from h9s.kubelet.images.store import ArchiveStore
 from h9s.kubelet.kernel import linux_mounts
-from h9s.kubelet.kernel.pool_disks import PoolDisks
 from h9s.kubelet.network.cluster_network import ClusterNetworkWatch
 from h9s.kubelet.network.network_file import NETWORK_FILE, NetworkFile
 from h9s.kubelet.network.network_syncer import NetworkSyncer
@@ -143,7 +142,6 @@ class Howbelet:
             on_change=self._on_pod_change,
             has_known_status=self._has_known_status,
         )
-        self._pool_disks = PoolDisks(settings.pools, data_dir)
         self.context = NodeContext(client, runtime, clock, data_dir, settings, self._recorder, self.desired)
         # Saved logs have a thread of their own, since a user's search must not delay a checkpoint.
         self._log_disk = disk or ThreadPoolExecutor(1, thread_name_prefix="saved logs")
@@ -226,7 +224,9 @@ class Howbelet:
         self._pools = PoolWatch(self._settings.pools, self.context.data_dir, self._node.refresh)
         self._node.reporters.append(self._pools.conditions)
         self._volume_users = users = VolumeUsers(self.context, self._workers)
-        host = ReplicationHost(self.context, kill=users.kill, on_offer=self._node.refresh)
+        host = ReplicationHost(
+            self.context, kill=users.kill, on_offer=self._node.refresh, disks=self._pools.disks
+        )
         self._replication = ReplicationManager(self.context, host, users)
         if self._pod_network is not None and self._meter is not None:
             nodes, wake = self._pod_network.nodes, self._replication.wake
@@ -250,7 +250,7 @@ class Howbelet:
         nfs = NfsMounts(data_dir / linux_mounts.NFS_FOLDER, on_change=on_change)
         may_mount = self._settings.mounts and linux_mounts.may_mount()
         self._volumes = VolumeManager(
-            data_dir, may_mount=may_mount, nfs=nfs, replicated=self._replication, pools=self._pool_disks
+            data_dir, may_mount=may_mount, nfs=nfs, replicated=self._replication, pools=self._pools.disks
         )
         self._sockets = DockerSockets(self.context, self._volumes)
         self._run_options = RunOptionsGenerator(
@@ -338,9 +338,9 @@ class Howbelet:
         self.storage: NodeStorage | None = None
         if directory := self._settings.local_path_directory:
             self._local_paths = LocalPathProvisioner(
-                client, node_name=node_name, root=Path(directory), pools=self._pool_disks
+                client, node_name=node_name, root=Path(directory), pools=self._pools.disks
             )
-            stores = PoolStores(Path(directory), self._pool_disks)
+            stores = PoolStores(Path(directory), self._pools.disks)
             self.captures = Captures(
                 self.context, stores, self.claim_users, self._replication, is_gone=self._local_paths.is_gone
             )

@@ -16,7 +16,7 @@ from __future__ import annotations
 import json
 import os
 import threading
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from types import MappingProxyType
 from typing import NamedTuple
@@ -32,6 +32,8 @@ _NOTE = "pools.json"
 #: The free room is announced with this many binary digits, so that the Node seldom changes.
 _ROOM_DIGITS = 6
 _MIB = 1 << 20
+#: The problem of a pool whose disk hangs.
+HANGS = "does not answer"
 #: Each pool is looked at in a thread of its own, and all are noted in one file.
 _NOTING = threading.Lock()
 
@@ -41,13 +43,17 @@ class PoolDisks(NamedTuple):
 
     directories: Mapping[str, Path] = MappingProxyType({})
     data_dir: Path = Path()
+    #: The pools whose disks hang, and must not be touched. `PoolWatch` keeps this up to date.
+    hanging: Collection[str] = ()
 
     def problem(self, name: str) -> str:
         """Return why the node cannot use the pool now, or "" if it can."""
         if not name:
             return ""
         own = {each: Pool(str(path)) for each, path in self.directories.items()}
-        if name in own:
+        if name in self.hanging:
+            own[name] = own[name]._replace(problem=HANGS)
+        elif name in own:
             own[name] = examine(self.directories[name], self.data_dir)
         return pools.problem(own, name)
 

@@ -18,8 +18,6 @@ logger = logging.getLogger(__name__)
 _LOOK_SECONDS = 2.0
 #: A disk that takes longer to answer counts as hung. One that sleeps needs some seconds to spin up.
 _ANSWER_SECONDS = 30.0
-#: How long a node that starts waits for its disks before it registers.
-_FIRST_ANSWER_SECONDS = 2.0
 
 
 class PoolWatch:
@@ -31,6 +29,9 @@ class PoolWatch:
         self._directories, self._data_dir, self._on_change = directories, data_dir, on_change
         self._pools = {name: Pool(str(path), "has not answered yet") for name, path in directories.items()}
         self._looks: dict[str, asyncio.Task[Pool]] = {}
+        self._hanging: set[str] = set()
+        #: The pools, for the parts of the howbelet that use them.
+        self.disks = pool_disks.PoolDisks(directories, data_dir, self._hanging)
 
     @property
     def annotations(self) -> dict[str, str]:
@@ -47,7 +48,7 @@ class PoolWatch:
 
     async def prepare(self) -> None:
         """Look at all pools once. Call this before the node registers, or takes up its volumes."""
-        await asyncio.gather(*(self._look(name, _FIRST_ANSWER_SECONDS) for name in self._directories))
+        await asyncio.gather(*(self._look(name) for name in self._directories))
 
     async def run(self) -> None:
         """Run until cancelled. Without pools, this returns at once."""
@@ -58,14 +59,18 @@ class PoolWatch:
     async def _follow(self, name: str) -> NoReturn:
         while True:
             await asyncio.sleep(_LOOK_SECONDS)
-            await self._look(name, _ANSWER_SECONDS)
+            await self._look(name)
 
-    async def _look(self, name: str, seconds: float) -> None:
+    async def _look(self, name: str) -> None:
         if name not in self._looks:
             self._looks[name] = asyncio.create_task(asyncio.to_thread(self._examine, name))
-        done, _ = await asyncio.wait([self._looks[name]], timeout=seconds)
+        done, _ = await asyncio.wait([self._looks[name]], timeout=_ANSWER_SECONDS)
+        if done:
+            self._hanging.discard(name)
+        else:
+            self._hanging.add(name)
         before = self._pools[name]
-        now = self._looks.pop(name).result() if done else Pool(before.directory, "does not answer")
+        now = self._looks.pop(name).result() if done else Pool(before.directory, pool_disks.HANGS)
         if now.problem != before.problem:
             level = logging.WARNING if now.problem else logging.INFO
             logger.log(level, "the pool %s %s", name, now.problem or f"is at {now.directory}")

@@ -31,7 +31,7 @@ import shutil
 import struct
 import threading
 import zlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -102,7 +102,7 @@ class CopyFiles:
         #: The folder in the data directory, which has the mount points for all pools.
         self.home = data_dir.resolve() / "replicated"
         #: The folder that has the copies.
-        self.root = self.home if pool_directory is None else pool_directory.resolve() / "replicated"
+        self.root = self.home if pool_directory is None else pool_directory / "replicated"
         self.pool = pool
         self._reserve = reserve
         #: This lock keeps two copies from both taking the last room.
@@ -245,13 +245,16 @@ class CopyFiles:
         return path
 
 
-def pool_stores(data_dir: Path, directories: Mapping[str, Path] | None = None) -> dict[str, CopyFiles]:
-    """Return the stores of the pools that a howbelet has used, and of those with these `directories`, but not
-    that of the default pool. The call blocks, and raises OSError."""
-    noted = {name: directory for directory, name in pool_disks.noted_directories(data_dir).items()}
+def pool_stores(disks: pool_disks.PoolDisks) -> dict[str, CopyFiles]:
+    """Return the stores of the pools that a howbelet has or has had, but not that of the default pool. The
+    call blocks, and raises OSError."""
+    directories = {name: path for path, name in pool_disks.noted_directories(disks.data_dir).items()}
+    for name, path in disks.directories.items():
+        # Even following a path can block on a disk that hangs.
+        directories[name] = path if name in disks.hanging else path.resolve()
     return {
-        name: CopyFiles(data_dir, reserve=disk_space.reserve, pool=name, pool_directory=directory)
-        for name, directory in {**noted, **(directories or {})}.items()
+        name: CopyFiles(disks.data_dir, reserve=disk_space.reserve, pool=name, pool_directory=directory)
+        for name, directory in directories.items()
     }
 
 

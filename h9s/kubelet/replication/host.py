@@ -58,6 +58,7 @@ class ReplicationHost:
         *,
         kill: Callable[[Collection[str]], Awaitable[None]],
         on_offer: Callable[[], None],
+        disks: pool_disks.PoolDisks = pool_disks.NO_POOLS,
     ) -> None:
         """Create the host. `kill` kills the pods with the given uids. `on_offer` is called when `offer` has
         changed."""
@@ -65,7 +66,7 @@ class ReplicationHost:
         threshold = partial(context.settings.eviction.threshold, Signal.NODE_BYTES)
         # Copies leave twice the eviction threshold free: the second half is for logs and images.
         self._store = CopyFiles(context.data_dir, reserve=lambda capacity: 2 * threshold(capacity))
-        self._disks = pool_disks.PoolDisks(context.settings.pools, context.data_dir)
+        self._disks = disks
         #: The stores of all pools that the node has, or has had.
         self._stores = {"": self._store}
         #: What the node announces about itself: its room for copies, or why it can take none.
@@ -122,7 +123,7 @@ class ReplicationHost:
         if self._settings.fence_config is None:
             return {}
         try:
-            self._stores |= await asyncio.to_thread(pool_stores, self._context.data_dir, self._settings.pools)
+            self._stores |= await asyncio.to_thread(pool_stores, self._disks)
         except OSError as error:
             # The pools cannot be used then, but the copies in the default pool must go on.
             logger.warning("the copies in pools cannot be taken up: %s", error)
@@ -148,7 +149,8 @@ class ReplicationHost:
         for name, copy in copies.items():
             await asyncio.to_thread(copy.take_up, notes.get(name), attached.get(name))
             try:
-                await copy.stack.remove_snapshot()
+                if copy.pool not in self._disks.hanging:
+                    await copy.stack.remove_snapshot()
             except (OSError, drbd.StepError) as error:
                 logger.warning("%s: an old snapshot cannot be removed: %s", copy.stack.resource, error)
             # A copy's users are pods and jobs of the howbelet. Pods outlive a restart, but those jobs do not.

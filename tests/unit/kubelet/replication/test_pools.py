@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import random
+import threading
 from dataclasses import replace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from h9s.api.volumes import pools
 from h9s.controllers.replication.copies import seconds_until_replacement
 from h9s.controllers.replication.observed import ObservedVolume
+from h9s.kubelet.kernel import pool_disks
 from h9s.kubelet.kernel.pool_disks import PoolDisks
-from h9s.kubelet.replication import reports
+from h9s.kubelet.nodes import pool_watch
+from h9s.kubelet.replication import drbd, reports, support
 from h9s.kubelet.replication.decide import decide
 from h9s.kubelet.replication.drbd import StepError
 from h9s.kubelet.replication.files import MIB, pool_stores
+from h9s.kubelet.replication.host import ReplicationHost
 from h9s.kubelet.replication.observed import Commit, Observed, Step
 from h9s.kubelet.replication.steps import LocalCopy
 from tests.builders.nodes import node
@@ -44,10 +48,10 @@ async def test_the_copy_is_taken_up_when_its_disk_returns(tmp_path):
     directory, record = tmp_path / "mnt" / "h9s-n2", current_record()
     directory.mkdir(parents=True)
     record.spec.size_bytes = MIB
-    store = pool_stores(tmp_path, {"data": directory})["data"]
+    disks = PoolDisks({"data": directory}, tmp_path)
+    store = pool_stores(disks)["data"]
     store.finish(store.begin(record, "a2")[0], store.folder("pv", "a2"))
     away = directory.rename(tmp_path / "away")
-    disks = PoolDisks({"data": directory}, tmp_path)
     copy = LocalCopy("pv", store, rng=random.Random(1), kill=AsyncMock(), disks=disks)
 
     for step in (Step.FIND_DISK, Step.CREATE, Step.REMOVE):
@@ -73,3 +77,32 @@ def test_a_copy_that_lacks_only_its_disk_is_awaited_like_an_absent_one(problem, 
     absent.report.attachment, absent.report.problem = "", f"cannot reach the copy: {why}"
     nodes = {name: node(name) for name in ("n1", "n2")}
     assert seconds_until_replacement(ObservedVolume(record, nodes)) == seconds
+
+
+async def test_a_node_starts_without_a_disk_that_hangs(tmp_path, monkeypatch):
+    directory, answers = tmp_path / "mnt" / "h9s-n2", threading.Event()
+    directory.mkdir(parents=True)
+    examine = pool_disks.examine
+
+    def hang(*arguments):
+        answers.wait()
+        return examine(*arguments)
+
+    monkeypatch.setattr(pool_disks, "examine", hang)
+    monkeypatch.setattr(pool_watch, "_ANSWER_SECONDS", 0.01)
+    monkeypatch.setattr(support, "problem", str)
+    monkeypatch.setattr(drbd, "minors", set)
+    context = Mock(data_dir=tmp_path)
+    context.settings.address, context.settings.eviction.threshold = "192.0.2.1", lambda *_: 0
+    watch = pool_watch.PoolWatch({"data": directory}, tmp_path, Mock())
+    host = ReplicationHost(context, kill=AsyncMock(), on_offer=Mock(), disks=watch.disks)
+    try:
+        await watch.prepare()
+        assert await host.prepare() == {}
+        assert host.is_usable.is_set()
+        assert watch.disks.problem("data") == "its pool data does not answer"
+    finally:
+        answers.set()
+    monkeypatch.setattr(pool_watch, "_ANSWER_SECONDS", None)
+    await watch.prepare()
+    assert watch.disks.problem("data") == ""
