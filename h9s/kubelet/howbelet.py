@@ -221,7 +221,9 @@ class Howbelet:
         self._node.reporters.append(self._probe.conditions)
 
     def _build_replication(self) -> None:
-        self._pools = PoolWatch(self._settings.pools, self.context.data_dir, self._node.refresh)
+        self._pools = PoolWatch(
+            self._settings.pools, self.context.data_dir, self._settings.eviction, self._node.refresh
+        )
         self._node.reporters.append(self._pools.conditions)
         self._volume_users = users = VolumeUsers(self.context, self._workers)
         host = ReplicationHost(
@@ -416,7 +418,7 @@ class Howbelet:
             logger.warning("%s", info.warning)
             self._recorder.record(self.context.node, "Warning", "RuntimeSettings", info.warning)
         self._engine.ping_problem = info.problem
-        await self._pools.prepare()
+        await self._pools.prepare(info.container_folder)
         await self._replication.prepare()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._pools.run(), name="pools")

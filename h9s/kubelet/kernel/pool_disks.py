@@ -16,7 +16,7 @@ from __future__ import annotations
 import json
 import os
 import threading
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from types import MappingProxyType
 from typing import NamedTuple
@@ -45,6 +45,9 @@ class PoolDisks(NamedTuple):
     data_dir: Path = Path()
     #: The pools whose disks hang, and must not be touched. `PoolWatch` keeps this up to date.
     hanging: Collection[str] = ()
+    #: The *shared* pools: those on a disk for which pods are evicted. They leave as much free as the default
+    #: pool does. `PoolWatch` keeps this up to date too.
+    shared: Collection[str] = ()
 
     def problem(self, name: str) -> str:
         """Return why the node cannot use the pool now, or "" if it can."""
@@ -56,6 +59,17 @@ class PoolDisks(NamedTuple):
         elif name in own:
             own[name] = examine(self.directories[name], self.data_dir)
         return pools.problem(own, name)
+
+    def reserve(self, name: str, of_default: Callable[[int], int], size_bytes: int) -> int:
+        """Return how many bytes volumes leave free in a pool of this size. `of_default` returns that for the
+        default pool. The call does not block."""
+        least = disk_space.reserve(size_bytes)
+        return max(least, of_default(size_bytes)) if name in self.shared else least
+
+    def evicting(self) -> list[str]:
+        """Return the pools in which freeing room can spare a pod its eviction, the default one first. The
+        call does not block."""
+        return ["", *(it for it in self.directories if it in self.shared and it not in self.hanging)]
 
     def local_root(self, name: str) -> Path:
         """Return the folder for a pool's local volumes. Raises RefusedError unless the pool can be used."""
@@ -121,8 +135,9 @@ def take_into_use(name: str, directory: Path, data_dir: Path) -> None:
         replace_file(data_dir / _NOTE, json.dumps(document).encode())
 
 
-def examine(directory: Path, data_dir: Path) -> Pool:
-    """Return the state of the pool with this directory. Nothing is written."""
+def examine(directory: Path, data_dir: Path, reserve: Callable[[int], int] = disk_space.reserve) -> Pool:
+    """Return the state of the pool with this directory. `reserve` returns how many bytes stay free on a disk
+    of the given size. Nothing is written."""
     try:
         if not is_present(directory, data_dir):
             return Pool(str(directory), _why_missing(directory, data_dir))
@@ -134,7 +149,7 @@ def examine(directory: Path, data_dir: Path) -> Pool:
     if disk.f_flag & os.ST_RDONLY:
         return Pool(str(directory), f"is read-only (check `dmesg`, and how {directory.parent} is mounted)")
     size = disk.f_blocks * disk.f_frsize
-    free = max(disk.f_bavail * disk.f_frsize - disk_space.reserve(size), 0) // _MIB
+    free = max(disk.f_bavail * disk.f_frsize - reserve(size), 0) // _MIB
     # Btrfs has no fixed number of inodes, and reports none.
     if disk.f_files and not disk.f_favail:
         free = 0

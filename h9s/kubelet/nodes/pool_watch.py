@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
@@ -12,6 +13,7 @@ from h9s._pb.meta_pb2 import Condition
 from h9s.api.volumes import pools
 from h9s.api.volumes.pools import Pool
 from h9s.kubelet.kernel import pool_disks
+from h9s.kubelet.settings.eviction import EvictionPolicy, reserve_of_copies
 
 logger = logging.getLogger(__name__)
 
@@ -24,14 +26,22 @@ class PoolWatch:
     """The pools of one node. Each is looked at in a thread, so that a disk that hangs is reported too."""
 
     def __init__(
-        self, directories: Mapping[str, Path], data_dir: Path, on_change: Callable[[], None]
+        self,
+        directories: Mapping[str, Path],
+        data_dir: Path,
+        eviction: EvictionPolicy,
+        on_change: Callable[[], None],
     ) -> None:
         self._directories, self._data_dir, self._on_change = directories, data_dir, on_change
         self._pools = {name: Pool(str(path), "has not answered yet") for name, path in directories.items()}
         self._looks: dict[str, asyncio.Task[Pool]] = {}
+        self._default_reserve = partial(reserve_of_copies, eviction)
+        #: The folders for whose disks pods are evicted.
+        self._watched_folders = [data_dir]
         self._hanging: set[str] = set()
+        self._shared: set[str] = set()
         #: The pools, for the parts of the howbelet that use them.
-        self.disks = pool_disks.PoolDisks(directories, data_dir, self._hanging)
+        self.disks = pool_disks.PoolDisks(directories, data_dir, self._hanging, self._shared)
 
     @property
     def annotations(self) -> dict[str, str]:
@@ -46,8 +56,11 @@ class PoolWatch:
         else:
             yield Condition(type=pools.CONDITION, status="False", reason="PoolsUsable", message="all is well")
 
-    async def prepare(self) -> None:
-        """Look at all pools once. Call this before the node registers, or takes up its volumes."""
+    async def prepare(self, container_folder: str = "") -> None:
+        """Look at all pools once. Call this before the node registers, or takes up its volumes.
+        `container_folder` is where the runtime keeps images and containers."""
+        if container_folder:
+            self._watched_folders.append(Path(container_folder))
         await asyncio.gather(*(self._look(name) for name in self._directories))
 
     async def run(self) -> None:
@@ -84,4 +97,17 @@ class PoolWatch:
             pool_disks.take_into_use(name, directory, self._data_dir)
         except OSError as error:
             return Pool(str(directory), f"cannot be set up ({error})")
-        return pool_disks.examine(directory, self._data_dir)
+        if _device(directory) in set(map(_device, self._watched_folders)) - {None}:
+            self._shared.add(name)
+        else:
+            self._shared.discard(name)
+        reserve = partial(self.disks.reserve, name, self._default_reserve)
+        return pool_disks.examine(directory, self._data_dir, reserve)
+
+
+def _device(folder: Path) -> int | None:
+    """Return the number of the folder's file system, or None if the folder is out of reach."""
+    try:
+        return folder.stat().st_dev
+    except OSError:
+        return None

@@ -33,6 +33,7 @@ import threading
 import zlib
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -41,9 +42,10 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
 from h9s.api.volumes.replication import Offer
 from h9s.errors import DiskFullError
-from h9s.files import disk_space, presence
+from h9s.files import presence
 from h9s.files.durable import PRIVATE, sync_paths
 from h9s.kubelet.kernel import pool_disks
+from h9s.kubelet.settings.eviction import EvictionPolicy, reserve_of_copies
 
 #: The name of a copy's ext4 image, and of the subfolder in it that pods get. They do not get the top folder,
 #: because some databases refuse to start in a folder that contains `lost+found`.
@@ -245,15 +247,21 @@ class CopyFiles:
         return path
 
 
-def pool_stores(disks: pool_disks.PoolDisks) -> dict[str, CopyFiles]:
+def pool_stores(disks: pool_disks.PoolDisks, eviction: EvictionPolicy) -> dict[str, CopyFiles]:
     """Return the stores of the pools that a howbelet has or has had, but not that of the default pool. The
     call blocks, and raises OSError."""
     directories = {name: path for path, name in pool_disks.noted_directories(disks.data_dir).items()}
     for name, path in disks.directories.items():
         # Even following a path can block on a disk that hangs.
         directories[name] = path if name in disks.hanging else path.resolve()
+    of_default = partial(reserve_of_copies, eviction)
     return {
-        name: CopyFiles(disks.data_dir, reserve=disk_space.reserve, pool=name, pool_directory=directory)
+        name: CopyFiles(
+            disks.data_dir,
+            reserve=partial(disks.reserve, name, of_default),
+            pool=name,
+            pool_directory=directory,
+        )
         for name, directory in directories.items()
     }
 

@@ -32,7 +32,7 @@ from h9s.kubelet.replication.initialization import Initializer
 from h9s.kubelet.replication.observed import Device, Paths, Step
 from h9s.kubelet.replication.rollbacks import RollbackCounter
 from h9s.kubelet.replication.steps import JOB, LocalCopy
-from h9s.kubelet.settings.eviction import Signal
+from h9s.kubelet.settings.eviction import reserve_of_copies
 from h9s.network.managed_table import ManagedTable
 from h9s.network.nftables import Nftables, NftablesError
 from h9s.network.table_replacement import removal
@@ -63,9 +63,9 @@ class ReplicationHost:
         """Create the host. `kill` kills the pods with the given uids. `on_offer` is called when `offer` has
         changed."""
         self._context, self._settings, self._kill, self._on_offer = context, context.settings, kill, on_offer
-        threshold = partial(context.settings.eviction.threshold, Signal.NODE_BYTES)
-        # Copies leave twice the eviction threshold free: the second half is for logs and images.
-        self._store = CopyFiles(context.data_dir, reserve=lambda capacity: 2 * threshold(capacity))
+        self._store = CopyFiles(
+            context.data_dir, reserve=partial(reserve_of_copies, context.settings.eviction)
+        )
         self._disks = disks
         #: The stores of all pools that the node has, or has had.
         self._stores = {"": self._store}
@@ -123,7 +123,7 @@ class ReplicationHost:
         if self._settings.fence_config is None:
             return {}
         try:
-            self._stores |= await asyncio.to_thread(pool_stores, self._disks)
+            self._stores |= await asyncio.to_thread(pool_stores, self._disks, self._settings.eviction)
         except OSError as error:
             # The pools cannot be used then, but the copies in the default pool must go on.
             logger.warning("the copies in pools cannot be taken up: %s", error)
@@ -204,9 +204,13 @@ class ReplicationHost:
         store = self._stores[pool]
         return store.free_bytes() < size_bytes <= store.free_bytes(without_snapshots=True)
 
-    def is_short_of_room(self) -> bool:
-        """Return whether the disk has only its reserve, or less. The call blocks, and raises OSError."""
-        return not self._store.free_bytes()
+    def evicting_pools(self) -> list[str]:
+        """Return the pools on the disks for which pods are evicted."""
+        return self._disks.evicting()
+
+    def is_short_of_room(self, pool: str) -> bool:
+        """Return whether the pool has only its reserve, or less. The call blocks, and raises OSError."""
+        return not self._stores[pool].free_bytes()
 
     def set_firewall(self, peers: Mapping[int, str], frozen_pods: Collection[str]) -> None:
         """Ask for an update of the nftables table. `peers` has the address of each copy's peer, by port.

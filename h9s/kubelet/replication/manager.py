@@ -15,6 +15,7 @@ import logging
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
+from functools import partial
 from pathlib import Path
 from typing import NoReturn
 from weakref import WeakValueDictionary
@@ -235,11 +236,15 @@ class ReplicationManager:
 
     async def give_way(self) -> bool:
         """Remove snapshots from a full disk before a pod is evicted. Return whether any went."""
-        try:
-            return await self._remove_snapshots("pods", "", self._host.is_short_of_room)
-        except (H9sError, OSError) as error:
-            logger.warning("a snapshot cannot be removed: %s", error)
-            return False
+        has_removed = False
+        for pool in self._host.evicting_pools():
+            try:
+                has_removed |= await self._remove_snapshots(
+                    "pods", pool, partial(self._host.is_short_of_room, pool)
+                )
+            except (H9sError, OSError) as error:
+                logger.warning("a snapshot cannot be removed: %s", error)
+        return has_removed
 
     def _obstacle(self, volume: str) -> str:
         """Return why the volume cannot be used here now, or "" if it can."""

@@ -118,6 +118,12 @@ class EvictionPolicy:
         return self.threshold(RESOURCE_SIGNALS[resource], capacity) if resource in RESOURCE_SIGNALS else 0
 
 
+def reserve_of_copies(policy: EvictionPolicy, capacity: int) -> int:
+    """Return how many bytes replicated volumes leave free on a disk for which pods are evicted. That is twice
+    the threshold: the second half is for logs and images."""
+    return 2 * policy.threshold(Signal.NODE_BYTES, capacity)
+
+
 def eviction_policy(
     *,
     system_reserved: str = "",

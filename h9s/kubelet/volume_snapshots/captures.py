@@ -313,8 +313,8 @@ class Captures:
     def _reserve(self, store: VolumeSnapshotStore) -> staging.Reserve:
         disk = os.statvfs(store.root)
         size = disk.f_blocks * disk.f_frsize
-        # No pod is evicted because of a pool, but staging copies must go before it counts as full.
-        if store.pool:
+        # No pod is evicted because of a disk of its own, but staging copies must go before it is full.
+        if store not in self._stores.evicting():
             return staging.Reserve(int(disk_space.reserve(size) * _HEADROOM), disk.f_files // _INODE_DIVISOR)
         space = max(self._policy.threshold(each, size) for each in (Signal.NODE_BYTES, Signal.IMAGE_BYTES))
         inodes = max(
@@ -363,10 +363,12 @@ class Captures:
     async def give_way(self) -> bool:
         """Free the disk before a pod is evicted, if need be by ending captures. Return whether any copy went.
         Raises OSError."""
-        store, was_dropping = self._stores.default, self._dropping.locked()
+        return any([await self._give_way(store) for store in self._stores.evicting()])
+
+    async def _give_way(self, store: VolumeSnapshotStore) -> bool:
+        was_dropping = self._dropping.locked()
         has_dropped = await self._sweep(store) or was_dropping
-        # Captures in other pools take no room on the disk that pods are evicted for.
-        captures = [(limit, ended) for limit, (ended, pool) in self._in_use.items() if not pool]
+        captures = [(limit, ended) for limit, (ended, pool) in self._in_use.items() if pool == store.pool]
         if not captures or not await in_thread(self._is_short, store):
             return has_dropped
         # Captures are ended one at a time, because one with several copies must be cancelled only once.

@@ -61,9 +61,9 @@ class ExpendableCheckpoints:
             await asyncio.sleep(until_next(_CHECK_SECONDS, now=self._client.clock.wall()))
 
     async def give_way(self) -> bool:
-        """Free the disk of the default pool before a pod is evicted. Return whether any checkpoint went.
-        Raises OSError."""
-        return await self._free(self._stores.default)
+        """Free the node's disks before a pod is evicted. Return whether any checkpoint went. Raises
+        OSError."""
+        return any([await self._free(store) for store in self._stores.evicting()])
 
     async def _free(self, store: VolumeSnapshotStore) -> bool:
         """Remove checkpoints while the store's disk is short, and return whether any went."""

@@ -33,6 +33,10 @@ class PoolStores:
         """Return the stores whose disks are there, the default one first."""
         return [self.default, *(it for it in self._others.values() if not self._disks.problem(it.pool))]
 
+    def evicting(self) -> list[VolumeSnapshotStore]:
+        """Return the stores on the disks for which pods are evicted. The call does not block."""
+        return [self._others[name] if name else self.default for name in self._disks.evicting()]
+
     def of_pool(self, name: str) -> VolumeSnapshotStore:
         """Return the store of a pool."""
         if not name:

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -20,6 +21,10 @@ from h9s.cli.stacks import waiting
 from h9s.errors import RefusedError
 from h9s.kubelet.kernel import linux_mounts, pool_disks
 from h9s.kubelet.nodes import pool_watch
+from h9s.kubelet.replication.files import MIB, pool_stores
+from h9s.kubelet.settings.eviction import EvictionPolicy, Signal
+from h9s.kubelet.volume_snapshots.captures import Captures
+from h9s.kubelet.volume_snapshots.stores import PoolStores
 from h9s.kubelet.volumes import local_path
 from tests.integration.controllers.control_plane import control_plane
 from tests.integration.kubelet.snapshots.shop import Shop
@@ -236,3 +241,22 @@ async def test_commands_tell_of_a_pool(shop: Shop, disk: Disk):
     assert "is not mounted" in await shop.run("describe node n2")
     for subject in ("node/n2", "pvc/db"):
         assert "its pool hdd is not mounted" in (await shop.attempt(f"why -n shop {subject}"))[1]
+
+
+@pytest.mark.parametrize("neighbor", ["none", "data directory", "containers"])
+async def test_a_pool_on_a_disk_that_causes_evictions_leaves_more_free(tmp_path, disk: Disk, neighbor: str):
+    is_shared = neighbor != "none"
+    policy = Mock(EvictionPolicy, threshold=lambda signal, _: 10 * MIB if signal is Signal.NODE_BYTES else 0)
+    data_dir = disk.folder if neighbor == "data directory" else tmp_path
+    watch = pool_watch.PoolWatch({"hdd": disk.directory}, data_dir, policy, Mock())
+    await watch.prepare(str(disk.folder if neighbor == "containers" else tmp_path))
+    assert (pool_stores(watch.disks, policy)["hdd"].free_bytes() <= 12 * MIB) == is_shared
+
+    stores = PoolStores(tmp_path / "local-path", watch.disks)
+    stores.default.make_root()
+    context = Mock(**{"settings.eviction": policy, "clock.wall.return_value": 0})
+    captures = Captures(context, stores, Mock(), Mock(), is_gone=lambda _: False)
+    kept = stores.of_pool("hdd").staging_copy("pv")
+    (kept / "file").write_bytes(bytes(22 * MIB))
+    assert await captures.give_way() == is_shared
+    assert kept.exists() != is_shared

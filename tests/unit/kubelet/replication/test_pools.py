@@ -22,6 +22,7 @@ from h9s.kubelet.replication.files import MIB, pool_stores
 from h9s.kubelet.replication.host import ReplicationHost
 from h9s.kubelet.replication.observed import Commit, Observed, Step
 from h9s.kubelet.replication.steps import LocalCopy
+from h9s.kubelet.settings.eviction import EvictionPolicy
 from tests.builders.nodes import node
 from tests.builders.replicated_volumes import current_record, stale_record
 
@@ -49,7 +50,7 @@ async def test_the_copy_is_taken_up_when_its_disk_returns(tmp_path):
     directory.mkdir(parents=True)
     record.spec.size_bytes = MIB
     disks = PoolDisks({"data": directory}, tmp_path)
-    store = pool_stores(disks)["data"]
+    store = pool_stores(disks, EvictionPolicy())["data"]
     store.finish(store.begin(record, "a2")[0], store.folder("pv", "a2"))
     away = directory.rename(tmp_path / "away")
     copy = LocalCopy("pv", store, rng=random.Random(1), kill=AsyncMock(), disks=disks)
@@ -94,7 +95,7 @@ async def test_a_node_starts_without_a_disk_that_hangs(tmp_path, monkeypatch):
     monkeypatch.setattr(drbd, "minors", set)
     context = Mock(data_dir=tmp_path)
     context.settings.address, context.settings.eviction.threshold = "192.0.2.1", lambda *_: 0
-    watch = pool_watch.PoolWatch({"data": directory}, tmp_path, Mock())
+    watch = pool_watch.PoolWatch({"data": directory}, tmp_path, EvictionPolicy(), Mock())
     host = ReplicationHost(context, kill=AsyncMock(), on_offer=Mock(), disks=watch.disks)
     try:
         await watch.prepare()
