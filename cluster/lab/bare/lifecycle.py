@@ -9,7 +9,7 @@ from pathlib import Path
 from cluster.images.published import own_name
 from cluster.lab.bare.laboratory import BareLaboratory, guest_kind
 from cluster.lab.bare.root import create_base, create_disk, pack_disk
-from cluster.lab.bare.system import SUITE, provide_system
+from cluster.lab.bare.system import FRESH, SUITE, provide_system
 from cluster.lab.bare.wheels import provide_wheels
 from cluster.lab.configuration import write_hosts_files
 from cluster.lab.engines import create_engine_data, create_image_cache
@@ -127,10 +127,10 @@ def _start(lab: BareLaboratory, names: Iterable[str]) -> None:
     stopped = [name for name in names if not lab.is_running(name)]
     lab.start_hosts(stopped)
     for name in stopped:
-        if lab.has_own_disk(name):
-            _load_image(lab, name, SMALL_IMAGE)
-        else:
+        if not lab.has_own_disk(name):
             lab.finish_first_start(name)
+        elif not lab.settings.suite_of(name).startswith(FRESH):
+            _load_image(lab, name, SMALL_IMAGE)
 
 
 def _load_image(lab: BareLaboratory, name: str, image: str) -> None:
