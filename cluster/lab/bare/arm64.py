@@ -24,7 +24,7 @@ from h9s.machine.installation import Pip, Wheel
 
 _PACKAGES = (
     *("base-files", "base-passwd", "bash", "dash", "coreutils", "util-linux", "libstdc++6"),
-    *("python3", "python3-venv", "busybox-static"),
+    *("python3", "python3-venv", "ca-certificates", "busybox-static"),
 )
 _FILES = {
     "etc/passwd": "root:x:0:0::/root:/bin/bash\n",
@@ -131,6 +131,9 @@ def _build_system(root: Path) -> None:
         (root / folder).mkdir(parents=True, exist_ok=True)
     for name, text in _FILES.items():
         (root / name).write_text(text)
+    # A script of ca-certificates would write this file. Debian's pip does not start without it.
+    authorities = sorted(root.glob("usr/share/ca-certificates/mozilla/*.crt"))
+    (root / "etc/ssl/certs/ca-certificates.crt").write_bytes(b"".join(map(Path.read_bytes, authorities)))
 
 
 def _build_emulator(folder: Path) -> None:
