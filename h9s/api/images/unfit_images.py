@@ -24,8 +24,12 @@ LOADED = "loaded:"
 
 def listed_on(node: Node) -> dict[str, str]:
     """Return the images that the node cannot run, by their keys."""
-    lines = node.metadata.annotations.get(ANNOTATION, "").splitlines()
-    return {key: image for key, _, image in (line.partition(" ") for line in lines) if image}
+    images = {}
+    for line in node.metadata.annotations.get(ANNOTATION, "").splitlines():
+        key, _, image = line.partition(" ")
+        if image:
+            images[key] = image
+    return images
 
 
 def written(images: Mapping[str, str]) -> str:

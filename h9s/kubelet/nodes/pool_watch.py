@@ -50,7 +50,9 @@ class PoolWatch:
 
     def conditions(self) -> Iterator[Condition]:
         """Yield the condition of the Node."""
-        if found := [why for name in sorted(self._pools) if (why := pools.obstacle(self._pools, name))]:
+        obstacles = [pools.obstacle(self._pools, name) for name in sorted(self._pools)]
+        found = [each for each in obstacles if each]
+        if found:
             reason = "PoolUnusable" if any(each.problem for each in self._pools.values()) else "PoolFull"
             yield Condition(type=pools.CONDITION, status="True", reason=reason, message="; ".join(found))
         else:

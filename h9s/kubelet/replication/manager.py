@@ -438,7 +438,8 @@ class ReplicationManager:
         """Remove a pool's snapshots for as long as `is_needed` asks for room. Return whether any went."""
         has_removed = False
         copies = [each.copy for name, each in self._workers.items() if name in self._snapshots]
-        for stack in [each.stack for each in copies if each.pool == pool]:
+        stacks = [each.stack for each in copies if each.pool == pool]
+        for stack in stacks:
             if not stack.why_no_snapshot and await asyncio.to_thread(is_needed):
                 await stack.remove_snapshot(f"{for_whom} needed its space on the node's disk")
                 has_removed = True

@@ -71,7 +71,6 @@ class Facts:
 
     destination: str
     system: System
-    host_name: str
     architecture: str = "x86_64"
     boot_id: str = ""
     free_bytes: int = 0
@@ -127,7 +126,6 @@ def parse_facts(destination: str, output: str) -> Facts:
             uses_apparmor="apparmor" in flags,
             has_unconfigured_packages="unconfigured" in flags,
         ),
-        host_name=single("host_name"),
         # Raspberry Pi OS can have a 64-bit kernel below a 32-bit system.
         architecture=single("architecture") + (" with 32-bit programs" if single("bits") == "32" else ""),
         boot_id=single("boot_id"),

@@ -102,13 +102,15 @@ def make_plan(request: Request, machines: Sequence[Facts]) -> Plan:
         role: Role = SERVER if facts.destination in request.servers else WORKER
         found = list(_wrong_role(facts, role))
         if facts.is_set_up:
-            found += _other_options(facts, request) if facts.role == SERVER else []
+            if facts.role == SERVER:
+                found += _other_options(facts, request)
         else:
             runs_pods = _runs_pods(facts, role)
             runs_ingress = (role == SERVER and has_ingress) or bool(facts.configuration.get("ingress"))
             programs = missing_programs(facts.system, has_ingress=runs_ingress) if runs_pods else []
             found += [*_unsuitable(facts), *_missing_by_hand(facts, programs)]
-            found += _unsuitable_for_pods(facts, runs_ingress=runs_ingress) if runs_pods else []
+            if runs_pods:
+                found += _unsuitable_for_pods(facts, runs_ingress=runs_ingress)
             new.append(_new_machine(facts, role, programs, digest=request.digest))
         problems += [f"{facts.destination}: {problem}" for problem in found]
     plan = Plan(request, members, tuple(new))

@@ -28,7 +28,7 @@ STORAGE = ["restic", "drbd-utils", "dmsetup"]
 
 
 def machine(name, system=DEBIAN_13, **changes):
-    facts = Facts(name, system, host_name=name, node_name=name, boot_id=name, free_bytes=20 << 30)
+    facts = Facts(name, system, node_name=name, boot_id=name, free_bytes=20 << 30)
     return replace(facts, **changes)
 
 
@@ -203,7 +203,7 @@ def test_the_script_describes_this_machine():
         assert server.getsockname()[1] in facts.ports
     assert facts.free_bytes > 0
     assert len(facts.boot_id) == 36
-    assert facts.host_name == subprocess.check_output(["uname", "-n"], text=True).strip()
+    assert facts.architecture == subprocess.check_output(["uname", "-m"], text=True).strip()
 
 
 def test_the_files_of_a_machine_are_read_as_people_save_them():
