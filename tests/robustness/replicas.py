@@ -371,14 +371,21 @@ class Replicas:
         leaders = [(one.term, name) for name, one in (await self.statuses()).items() if one.role == "leader"]
         return max(leaders)[1] if leaders else ""
 
-    async def await_level(self, *, timeout: float = TIMEOUT_SECONDS) -> None:
-        """Wait until all that should run answer, agree on a leader, and have applied the same.
+    async def await_level(
+        self, *, timeout: float = TIMEOUT_SECONDS
+    ) -> dict[str, cluster_pb2.ClusterStatusResponse]:
+        """Wait until all that should run answer, agree on a leader, and have applied the same. Return those
+        answers. Later ones may differ again, because writes can still arrive after all clients have ended.
 
         Raises ReplicaError with what is missing, also if a replica has died.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout
-        while missing := await self._missing():
+        while True:
+            statuses = await self.statuses()
+            missing = self._missing(statuses)
+            if not missing:
+                return statuses
             if deaths := self.unexpected_deaths():
                 raise ReplicaError("; ".join(deaths))
             if loop.time() > deadline:
@@ -402,8 +409,7 @@ class Replicas:
         leaders = {(one.leader_id, one.term) for one in statuses.values()}
         return len(statuses) == len(self.running) and len(leaders) == 1 and bool(next(iter(leaders))[0])
 
-    async def _missing(self) -> str:
-        statuses = await self.statuses()
+    def _missing(self, statuses: dict[str, cluster_pb2.ClusterStatusResponse]) -> str:
         silent = [name for name in self.running if name not in statuses]
         if silent:
             return f"no answer from {', '.join(silent)}"

@@ -107,7 +107,6 @@ class Round:
                 for task in watching:
                     task.cancel()
                 await asyncio.wait(working)
-        await self._replicas.await_level()
         await self._judge(start, watchers, report)
 
     async def _await_traffic(self, count: int) -> None:
@@ -140,11 +139,12 @@ class Round:
     # --- judging -------------------------------------------------------------------------------
 
     async def _judge(self, start: int, watchers: list[Watcher], report: Report) -> None:
-        statuses = await self._replicas.statuses()
+        statuses = await self._replicas.await_level()
         end = max(status.revision for status in statuses.values())
         failures: list[str] = []
-        if len({status.state_hash for status in statuses.values()}) != 1:
-            failures.append("the replicas' states differ")
+        hashes = {name: status.state_hash.hex() for name, status in statuses.items()}
+        if len(set(hashes.values())) != 1:
+            failures.append(f"the replicas' states differ at revision {end}: {hashes}")
         reference = await self._audit(start, end, failures)
         for watcher in watchers:
             await watcher.stay(self._whole()[0], seconds=_AUDIT_SECONDS, until_revision=end)
