@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gzip
+from contextlib import nullcontext
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -138,6 +139,23 @@ def test_in_a_cluster_of_one_platform_every_image_gets_its_try(mixed):
         await world.restart_howbelets()
         await world.run(app(3))
         assert (running_on(world), listing(world)) == (list(NAMES), set())
+
+
+@pytest.mark.parametrize("running", ["arm64", "amd64"])
+def test_in_a_cluster_of_one_platform_an_update_needs_a_known_architecture(mixed, running):
+    @mixed
+    async def _(world):
+        world.engines[NAMES[-1]].architecture = "arm64"
+        await world.restart_howbelets()
+        world.registry.architectures = [running]
+        await world.run(service())
+        await world.rest()
+
+        world.registry.version, world.registry.architectures = 2, ["amd64"]
+        refused = pytest.raises(UpdateRefusedError, match="is built for linux/amd64")
+        with refused if running == "arm64" else nullcontext():
+            await pull(world, await update_of(world, next_image))
+        assert world.versions() == [1]
 
 
 def test_an_image_that_names_the_wrong_architecture_vouches_for_no_other(mixed):

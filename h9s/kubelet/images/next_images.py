@@ -73,7 +73,7 @@ class NextEngineImages:
 
     async def get(self, pod: Pod, container: Container, logins: Sequence[Login]) -> Image:
         image = await self._pins.get_ahead(pod, container, logins)
-        await self._runnable.require(container.image, image, logins)
+        await self._runnable.require_for_update(container.image, image, logins)
         if not await self._collector.has_room_to_start():
             message = f"image {container.image} cannot be started: the disk of the node's images is full"
             raise ImagePullError("ErrImagePull", message, Fault.NO_ROOM)
@@ -83,7 +83,7 @@ class NextEngineImages:
         name = question.image
         found = await self._images.loaded(name) or await self._puller.find(name)
         if found is not None:
-            await self._runnable.require(name, found, logins)
+            await self._runnable.require_for_update(name, found, logins)
         elif question.pull_policy == NEVER:
             message = f"image {name} is not on this machine, and imagePullPolicy is Never"
             raise ImagePullError("ErrImageNeverPull", message)

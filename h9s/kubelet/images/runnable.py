@@ -3,14 +3,15 @@
 Docker pulls an image that exists for only one architecture on any machine. Its containers would then end with
 `exec format error`. But an image may also name the wrong architecture, as cross-compiled ones often do, or an
 emulator may be hidden from this process. So an image is refused only if a node of another platform could take
-its pods. In a cluster with one platform, it gets its try, as under Docker.
+its pods. In a cluster with one platform, it gets its try, as under Docker. An update is checked there too,
+because that try would cost the pods that run.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from h9s._pb.core_pb2 import Node
+from h9s._pb.core_pb2 import ContainerStatus, Node
 from h9s.api.details import Fault
 from h9s.api.images.loaded_images import platform_of
 from h9s.api.workloads import pods
@@ -59,9 +60,19 @@ class RunnableImages:
             self._working.add(image.id)
         self._passed.add(image.id)
 
+    async def require_for_update(self, name: str, image: Image, logins: Sequence[Login]) -> None:
+        """Do the same as `require`, but also in a cluster with one platform."""
+        await self.require(name, image, logins)
+        if self._can_run([image.platform]) or image.id in self._working:
+            return
+        if await self._is_usual_here([image.platform]):
+            return
+        if not self._can_run(await self._ask_registry(name, image, logins)):
+            raise self._refusal(name, [image.platform])
+
     async def require_any(self, name: str, platforms: Sequence[str]) -> None:
         """Raise ImagePullError unless the node can run an image for one of these platforms."""
-        if not self._can_run(platforms) and await self._has_other_platforms():
+        if not self._can_run(platforms) and not await self._is_usual_here(platforms):
             raise self._refusal(name, platforms)
 
     def _can_run(self, platforms: Sequence[str]) -> bool:
@@ -69,13 +80,24 @@ class RunnableImages:
 
     def _runs_in_a_pod(self, image: Image) -> bool:
         """Return whether a ready pod has been running the image for some time."""
-        ready = [pod for pod in map(self._desired.get, self._desired.uids()) if pod and pods.is_ready(pod)]
         latest_start = self._clock.wall() - PROOF_SECONDS
         return any(
             each.image_id == image.id and 0 < each.state.running.started_at.seconds <= latest_start
-            for pod in ready
-            for each in pod.status.container_statuses
+            for each in self._containers_of_ready_pods()
         )
+
+    async def _is_usual_here(self, platforms: Sequence[str]) -> bool:
+        """Return whether the cluster has one platform, and a ready pod's image names one of these. Then an
+        emulator is hidden, or the user's builds always name the wrong architecture."""
+        for image_id in sorted({each.image_id for each in self._containers_of_ready_pods()} - {""}):
+            found = await self._puller.find(image_id)
+            if found is not None and found.platform in platforms:
+                return not await self._has_other_platforms()
+        return False
+
+    def _containers_of_ready_pods(self) -> list[ContainerStatus]:
+        ready = [pod for pod in map(self._desired.get, self._desired.uids()) if pod and pods.is_ready(pod)]
+        return [each for pod in ready for each in pod.status.container_statuses]
 
     async def _has_other_platforms(self) -> bool:
         try:
