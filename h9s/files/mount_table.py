@@ -42,6 +42,21 @@ def file_system_types() -> dict[str, str]:
     return {unescaped(each[4]): each[5].partition(" - ")[2].partition(" ")[0] for each in read_mount_table()}
 
 
+def disk_of(folder: Path) -> str:
+    """Return a name that folders have in common if they share their free space. The call blocks.
+
+    `stat` cannot tell that, because each subvolume of Btrfs and dataset of ZFS has its own device number.
+    """
+    mounts = {unescaped(each[4]): each for each in read_mount_table()}
+    path = folder.resolve()
+    for point in map(str, (path, *path.parents)):
+        if point in mounts:
+            file_system, source, *_ = mounts[point][5].partition(" - ")[2].split(" ")
+            return f"zfs {source.partition('/')[0]}" if file_system == "zfs" else mounts[point][2]
+    # After `chroot`, the table lacks the mount that has the root.
+    return "/"
+
+
 def is_on_network(path: str, types: Mapping[str, str]) -> bool:
     """Return whether an absolute path is on a network file system. `types` is from `file_system_types`.
 

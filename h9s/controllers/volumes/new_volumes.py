@@ -170,18 +170,21 @@ def new_class(state: RestoreState) -> volumes_pb2.StorageClass:
 
 def wanted_pool(state: RestoreState) -> str:
     """Return the pool for the new volume: the one that the restore names, or else that of the claim's present
-    volume, or else that of the snapshot's volume."""
+    volume, or else the one that the claim has chosen, or else that of the snapshot's volume."""
     spec, around = state.restore.spec, state.around
     # The coordinator of backups names every pool but the default one.
     if spec.pool or state.mode == snapshots.FROM_BACKUP:
         return pools.stored_name(spec.pool)
-    if around.claim is None or around.volume is None:
-        return state.snapshot.status.pool if state.snapshot is not None else ""
+    original = state.snapshot.status.pool if state.snapshot is not None else ""
+    if around.claim is None:
+        return original
     old_name = storage.class_of(around.claim) or ""
     old, new = (
         state.classes.get(name, volumes_pb2.StorageClass())
         for name in (old_name, spec.storage_class_name or old_name)
     )
+    if around.volume is None:
+        return pools.for_claim(around.claim, new) if pools.is_chosen(around.claim, new) else original
     return pools.after_change_of_class(around.pool, old, new)
 
 

@@ -12,6 +12,7 @@ from typing import NoReturn
 from h9s._pb.meta_pb2 import Condition
 from h9s.api.volumes import pools
 from h9s.api.volumes.pools import Pool
+from h9s.files.mount_table import disk_of
 from h9s.kubelet.kernel import pool_disks
 from h9s.kubelet.settings.eviction import EvictionPolicy, reserve_of_copies
 
@@ -99,17 +100,10 @@ class PoolWatch:
             pool_disks.take_into_use(name, directory, self._data_dir)
         except OSError as error:
             return Pool(str(directory), f"cannot be set up ({error})")
-        if _device(directory) in set(map(_device, self._watched_folders)) - {None}:
+        is_usable = not pool_disks.examine(directory, self._data_dir).problem
+        if is_usable and disk_of(directory) in map(disk_of, self._watched_folders):
             self._shared.add(name)
         else:
             self._shared.discard(name)
         reserve = partial(self.disks.reserve, name, self._default_reserve)
         return pool_disks.examine(directory, self._data_dir, reserve)
-
-
-def _device(folder: Path) -> int | None:
-    """Return the number of the folder's file system, or None if the folder is out of reach."""
-    try:
-        return folder.stat().st_dev
-    except OSError:
-        return None

@@ -212,7 +212,10 @@ def _prepare_copy(
         # The last current copy is not abandoned. It waits for its files to come back.
         return None
 
-    # Note the record, since all later steps act on it.
+    # Note the record, since all later steps act on it. The note is unknown if the copy was already attached
+    # when the howbelet started, and its disk was out of reach then.
+    if seen.lacks_disk and seen.files is None:
+        return Step.FIND_DISK
     if not is_noted(seen, record):
         return Step.SAVE_NOTE
 

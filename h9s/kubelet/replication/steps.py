@@ -97,11 +97,14 @@ class LocalCopy:
         self._require_disk()
         notes = [it for it in self._store.notes().values() if it and it.record.metadata.name == self._volume]
         self.files, self.damage = None, ""
-        self.take_up(max(notes, key=lambda each: each.record.status.epoch, default=None))
+        self.take_up(max(notes, key=lambda each: each.record.status.epoch, default=None), self.attachment)
         self.lacks_disk = False
 
     def examine(self) -> tuple[str, bool]:
         """Return what `damage` and `needs_repair` should be. The call blocks."""
+        if self.pool in self._disks.hanging:
+            # The disk may only stall, which must not cost its copies a full resync.
+            return self.damage, self.needs_repair
         damage = ""
         if why := self._disks.problem(self.pool):
             # For a copy in use, this is like any other failure of its disk.

@@ -12,6 +12,7 @@ from h9s.clock import Clock
 from h9s.diagnosis.verdict import Verdict, warning
 from h9s.kubelet.replication import files as copies
 from h9s.machine.checks.machine_files import MachineFiles
+from h9s.machine.checks.pools import ask_disk
 from h9s.machine_parts.layout import HOWBELET
 from h9s.virtual_ip.arp import find_users
 
@@ -23,10 +24,18 @@ _ETHERNET = "1"
 def clone_findings(files: MachineFiles, *, clock: Clock) -> list[Verdict]:
     """Return warnings about what clones and rollbacks have left here, and about a clone with this machine's
     address. The call blocks."""
+    findings: list[Verdict] = []
     try:
-        return [*_set_aside(files), *_shared_address(files, clock)]
+        findings += ask_disk(lambda: list(_set_aside(files)))
     except OSError as error:
-        return [warning(f"cannot check for clones of this machine: {error}", "check its network link")]
+        findings.append(warning(f"cannot look for data that was set aside: {error}", "check `dmesg`"))
+    try:
+        findings += _shared_address(files, clock)
+    except OSError as error:
+        findings.append(
+            warning(f"cannot check for clones of this machine: {error}", "check its network link")
+        )
+    return findings
 
 
 def _set_aside(files: MachineFiles) -> Iterator[Verdict]:

@@ -12,10 +12,10 @@ from h9s._pb import api_pb2, meta_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
 from h9s.api.revisions import REVISION_GAP, may_be_restored
 from h9s.api.rules.persistent_volumes import claim_update_errors
-from h9s.api.volumes import snapshots, storage
+from h9s.api.volumes import pools, snapshots, storage
 from h9s.controllers.decision import Decision
 from h9s.controllers.volumes import moved_claims, restores, volumes
-from h9s.controllers.volumes.new_volumes import RestoreState
+from h9s.controllers.volumes.new_volumes import RestoreState, wanted_pool
 from h9s.controllers.volumes.snapshots import Surroundings, decide
 from tests.builders.volumes import make_claim, make_volume, new_snapshot
 from tests.unit.controllers.storage_world import pod_using, surroundings, written
@@ -41,6 +41,16 @@ def why_failed(decision: Decision) -> str:
     (failed,) = written(decision)
     assert failed.status.phase == snapshots.FAILED
     return str(failed.status.message)
+
+
+def test_a_claim_that_has_lost_its_volume_gets_the_pool_that_it_names():
+    claim = make_claim("data")
+    state = ordered(replace(surroundings(), claim=claim, volume=None))
+    assert state.snapshot is not None
+    state.snapshot.status.pool = "old"
+    assert wanted_pool(state) == "old"
+    claim.metadata.annotations[pools.POOL] = "new"
+    assert wanted_pool(state) == "new"
 
 
 def foreign() -> Surroundings:

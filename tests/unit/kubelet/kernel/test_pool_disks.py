@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 import os
+import threading
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from h9s.errors import UsageError
+from h9s.files import mount_table
 from h9s.kubelet.kernel import pool_disks
+from h9s.kubelet.nodes.pool_watch import PoolWatch
+from h9s.kubelet.settings.eviction import EvictionPolicy
 from h9s.kubelet.settings.pools import parse_pools
+from h9s.machine.checks import pools as checks
 
 
 class Machine:
@@ -66,6 +72,43 @@ def test_a_directory_in_the_place_of_the_disk_does_not_count(machine):
     assert f"is not mounted (no disk is mounted at {machine.folder}," in machine.look()
     machine.mounts[str(machine.folder)] = "ext4"
     assert machine.look() == ""
+
+
+async def test_eviction_frees_no_room_in_a_pool_that_is_not_mounted(machine):
+    machine.mounts[str(machine.folder)] = "ext4"
+    watch = PoolWatch({"data": machine.directory}, machine.data_dir, EvictionPolicy(), Mock())
+    await watch.prepare()
+    assert watch.disks.evicting() == ["", "data"]
+    del machine.mounts[str(machine.folder)]
+    await watch.prepare()
+    assert watch.disks.evicting() == [""]
+
+
+@pytest.mark.parametrize(
+    ("system", "pool", "is_shared"),
+    [
+        ("0:31 /@ / rw - btrfs /dev/sda2", "0:31 /@data /pool rw - btrfs /dev/sda2", True),
+        ("0:31 /@ / rw - btrfs /dev/sda2", "0:44 / /pool rw - btrfs /dev/sdb", False),
+        ("0:26 / / rw - zfs rpool/ROOT/debian", "0:40 / /pool rw shared:7 - zfs rpool/data", True),
+        ("0:26 / / rw - zfs rpool/ROOT/debian", "0:40 / /pool rw - zfs tank", False),
+    ],
+)
+def test_subvolumes_and_datasets_share_their_disk(monkeypatch, system, pool, is_shared):
+    table = [f"2 1 {line} rw".split(" ", 5) for line in (system, pool)]
+    monkeypatch.setattr(mount_table, "read_mount_table", lambda: table)
+    assert (mount_table.disk_of(Path("/pool/h9s-n1")) == mount_table.disk_of(Path("/state"))) == is_shared
+
+
+def test_the_doctor_does_not_wait_for_a_disk_that_hangs(machine, monkeypatch):
+    answers = threading.Event()
+    monkeypatch.setattr(pool_disks, "examine", lambda *_: answers.wait())
+    monkeypatch.setattr(checks, "_ANSWER_SECONDS", 0.01)
+    try:
+        found = checks.examine_pools({"data": str(machine.folder)}, "n1", machine.data_dir)
+    finally:
+        answers.set()
+    (finding,) = checks.pool_findings(found)
+    assert "the pool data does not answer" in str(finding)
 
 
 def test_a_mistyped_folder_is_named(machine):

@@ -20,7 +20,7 @@ from h9s.kubelet.replication.decide import decide
 from h9s.kubelet.replication.drbd import StepError
 from h9s.kubelet.replication.files import MIB, pool_stores
 from h9s.kubelet.replication.host import ReplicationHost
-from h9s.kubelet.replication.observed import Commit, Observed, Step
+from h9s.kubelet.replication.observed import Attachment, Commit, Device, Observed, Step
 from h9s.kubelet.replication.steps import LocalCopy
 from h9s.kubelet.settings.eviction import EvictionPolicy
 from tests.builders.nodes import node
@@ -35,6 +35,23 @@ def test_the_node_only_looks_for_the_disk(restored):
     assert decide(seen) is Step.FIND_DISK
     # With the disk in its place, the files are really missing, and the node says so.
     assert isinstance(decide(replace(seen, lacks_disk=False)), Commit)
+
+
+def test_an_attached_copy_acts_only_when_its_note_is_found():
+    record = stale_record()
+    record.status.copies[0].public_key = "key"
+    attachment = Attachment("n1", "pv-db", "n1", record.spec.port, pool="data")
+    device = Device(is_primary=True, disk="UpToDate")
+    seen = Observed("n1", record, attachment=attachment, device=device, lacks_disk=True)
+    assert decide(seen) is Step.FIND_DISK
+
+
+def test_a_disk_that_stalls_damages_no_copy(tmp_path):
+    disks = PoolDisks({"data": tmp_path}, tmp_path, hanging={"data"})
+    store = pool_stores(disks, EvictionPolicy())["data"]
+    copy = LocalCopy("pv", store, rng=random.Random(1), kill=AsyncMock(), disks=disks)
+    copy.attachment = Attachment("first", "pv", "a2", 17400, pool="data")
+    assert copy.examine() == ("", False)
 
 
 def test_the_report_names_the_pool():
