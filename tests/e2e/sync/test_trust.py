@@ -387,7 +387,7 @@ def test_git_runs_without_rights_or_the_servers_variables_and_ends_with_a_pause(
         url = f"ssh://git@127.0.0.1:{silent.getsockname()[1]}/a"
         site.run(f"patch sync {site.name} --type merge -p '{json.dumps({'spec': {'url': url}})}'")
         with silent.accept()[0] as connection:
-            process = Path("/proc", run_to_end(["pgrep", "-f", f"^git fetch.* {url}"]).strip())
+            process = Path("/proc", run_to_end(["pgrep", "-f", f"^git ls-remote.* {url}"]).strip())
             status, scratch = (process / "status").read_text(), (process / "cwd").readlink()
             for line in (
                 r"Uid:(\t65534){4}",
