@@ -132,8 +132,11 @@ async def test_both_ways_with_half_closed_connections(live, echo, target):
 
 async def test_much_data_and_many_connections_at_once(live, echo):
     questions = [bytes([number]) * (number << 14) + b"end" for number in range(100)]
-    async with forwarding(live, "echo", ":7000") as (_, port):
-        answers = await asyncio.gather(*(ask(port, question) for question in questions))
+    async with forwarding(live, "echo", ":7000") as (forward, port):
+        try:
+            answers = await asyncio.gather(*(ask(port, question) for question in questions))
+        except ConnectionResetError:
+            pytest.fail(await forward.complaint())
     assert answers == [question[::-1] for question in questions]
 
 
