@@ -178,7 +178,21 @@ class Placement:
         wanted = self._spec.node_name
         if wanted and (self._spec.namespace or not self._settled_on(group)):
             return {wanted: obstacles.get(wanted, "there is no such node")}
-        return obstacles
+        return self._awaited_disk(group, deliveries) or obstacles
+
+    def _awaited_disk(self, group: Group, deliveries: Sequence[Delivery]) -> dict[str, str]:
+        """Return the obstacle of a working node that has the group's volumes in a pool that it cannot use.
+        Their data may only seem to be lost, so no other node takes its place unasked."""
+        if self._spec.copy_to:
+            return {}
+        for key in _keys_of(group):
+            name = self._places.get(key) or ""
+            node = self._present.nodes.get(name)
+            if node is None or node_problem(node, name):
+                continue
+            if why := _pool_problem(node, deliveries):
+                return {name: f"{why}. Its data may still be there: mount the disk, or use --node"}
+        return {}
 
     def _note_unplaced(self, group: Group, obstacles: Mapping[str, str]) -> None:
         causes = "; ".join(f"{name}: {why}" for name, why in list(obstacles.items())[:3])

@@ -144,8 +144,8 @@ class Session:
             if os.access(SERVER_CONFIG, os.R_OK):
                 return Path(SERVER_CONFIG)
             raise UsageError(
-                f"no cluster configuration: {path} does not exist. Start a cluster with `h9s up`, or specify "
-                f"a configuration file with --config or {CONFIG_VARIABLE}"
+                f"no cluster configuration: {path} does not exist. Start a cluster with `h9s up` or "
+                f"`h9s setup`, or specify a configuration file with --config or {CONFIG_VARIABLE}"
             )
         return path
 

@@ -185,6 +185,8 @@ def _cost(reason: Reason) -> float:
     """Return how much it costs to remove a reason. Putting a node back to work costs less than giving up
     resources, which costs less than giving up a rule."""
     if reason.shortage:
+        if not reason.shortage.allocatable:
+            return 2.2
         # This goes from 1, if almost all of the request is free, to 2, if nothing is.
         return 2 - max(reason.shortage.free, 0) / reason.shortage.requested
     return {"schedulable": 0.5, "ready": 0.9}.get(reason.filter, 2.5)
@@ -206,7 +208,9 @@ def _change_for(rejection: NodeRejection, pod: Pod, state: SchedulingState) -> s
         # The result is a node's name if the pod fits, and else the scheduler's refusal.
         result = state.try_pod(pod)
         if isinstance(result, str):
-            node = result
+            # Without its request, the pod also fits on nodes where that resource cannot be freed up.
+            if not any(each.shortage and each.shortage.free <= 0 for each in rejection.reasons):
+                node = result
             break
         reasons = next(each.reasons for each in result.rejections if each.node == node)
         # Only the node's limit of pods is left, and no change of the pod can simulate a free place.

@@ -83,11 +83,30 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
             verdict = verdict._replace(
                 next_step=f"fix that, or lower the request of the claim to {size} again"
             )
-        return with_fullness(verdict, claim, snapshot)
+        return _with_wrong_pool(with_fullness(verdict, claim, snapshot), claim, snapshot)
     if claim.status.phase == "Bound":
         volume = snapshot.get(PersistentVolume, "", claim.spec.volume_name)
-        return (volume and _of_pool(volume, snapshot)) or Verdict("ok", "Bound")
+        verdict = (volume and _of_pool(volume, snapshot)) or Verdict("ok", "Bound")
+        return _with_wrong_pool(verdict, claim, snapshot)
     return _of_pending_claim(claim, snapshot)
+
+
+def _with_wrong_pool(verdict: Verdict, claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
+    """Return a warning in place of a good verdict if the volume is not in the pool that its claim names."""
+    wanted = claim.metadata.annotations.get(pools.POOL)
+    if not wanted or verdict.level != "ok":
+        return verdict
+    volume = snapshot.get(PersistentVolume, "", claim.spec.volume_name)
+    if volume is None or not (storage.is_local_path(volume) or replication.is_replicated(volume)):
+        return verdict
+    present = pools.of_volume(volume) or pools.DEFAULT
+    if present == wanted:
+        return verdict
+    move = f"howbectl volume move -n {claim.metadata.namespace} {claim.metadata.name} --pool {wanted}"
+    step = f"run `{move}`, or change x-h9s-pool of its Compose file, or its annotation {pools.POOL}"
+    return Verdict(
+        "warning", "Wrong pool", f"it names the pool {wanted}, but its volume is in {present}", step
+    )
 
 
 def _of_pool(volume: PersistentVolume, snapshot: Snapshot) -> Verdict | None:

@@ -11,6 +11,7 @@ repeated for as long as the machine holds the address.
 from __future__ import annotations
 
 import asyncio
+import errno
 import logging
 from collections.abc import Awaitable, Callable, Collection
 from pathlib import Path
@@ -124,7 +125,10 @@ class AddressCommand:
             self._note_failure(Failure(action, address, f"it did not finish within {seconds:g} s"))
             return False
         except OSError as error:
-            self._note_failure(Failure(action, address, f"it cannot be started: {error.strerror}"))
+            hint = (
+                "; a script must begin with a line such as #!/bin/sh" if error.errno == errno.ENOEXEC else ""
+            )
+            self._note_failure(Failure(action, address, f"it cannot be started: {error.strerror}{hint}"))
             return False
         if ended.code:
             output = (ended.errors or ended.output).strip()[-_OUTPUT_CHARACTERS:]

@@ -34,6 +34,8 @@ _ROOM_DIGITS = 6
 _MIB = 1 << 20
 #: The problem of a pool whose disk hangs.
 HANGS = "does not answer"
+#: How the problem of a new pool begins if only its directory is missing.
+NOT_SET_UP = "is not set up"
 #: Each pool is looked at in a thread of its own, and all are noted in one file.
 _NOTING = threading.Lock()
 
@@ -175,7 +177,7 @@ def _why_missing(directory: Path, data_dir: Path) -> str:
     if is_known:
         return f"is not mounted ({directory} is missing)"
     if _is_mount_point(folder):
-        return f"is not set up ({directory} does not exist yet)"
+        return f"{NOT_SET_UP} ({directory} does not exist yet)"
     if not presence.is_dir(folder):
         return f"is not mounted (there is no folder {folder})"
     return f"is not mounted (no disk is mounted at {folder}; to use it anyway, run `mkdir {directory}`)"

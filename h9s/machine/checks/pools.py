@@ -60,6 +60,8 @@ def pool_findings(pools: Pools) -> Iterator[Verdict]:
         folder = Path(pool.directory).parent
         if pool.problem == pool_disks.HANGS:
             yield fault(f"the pool {name} {pool.problem}", f"check `dmesg`, and the disk at {folder}")
+        elif pool.problem.startswith(pool_disks.NOT_SET_UP):
+            yield fault(f"the pool {name} {pool.problem}", "run `systemctl reload h9s`")
         elif pool.problem:
             step = f"mount its disk at {folder}: until then its volumes wait, and h9s writes nothing there"
             yield fault(f"the pool {name} {pool.problem}", step)

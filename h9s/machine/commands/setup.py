@@ -34,6 +34,7 @@ from h9s.syntax.control_characters import printable
 
 _NAME_A_SERVER = "name one of the cluster's servers too, as in `h9s setup root@m1 --worker MACHINE`"
 _CONTINUE = "Run the same command again to continue"
+_MEND = "What is installed stays. Remove the cause, and run the command again to continue"
 
 
 @click.command()
@@ -116,7 +117,7 @@ def command(
             asyncio.run(Steps(plan, machines, archive=archive, progress=Progress(), say=_say).run())
             has_fault = asyncio.run(_finish(plan, machines, computer))
         except CommandError as error:
-            raise CommandError(printable(f"{error.message}\n{_CONTINUE}")) from error
+            raise CommandError(printable(f"{error.message}\n{_MEND}")) from error
         except KeyboardInterrupt:
             click.echo(f"The machines finish the step that they have begun. {_CONTINUE}", err=True)
             raise

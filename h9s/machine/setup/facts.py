@@ -6,6 +6,7 @@ from base64 import b64decode
 from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from ipaddress import IPv4Interface
 from typing import Any, NamedTuple
 
 import yaml
@@ -44,6 +45,9 @@ grep -qsw memory /sys/fs/cgroup/cgroup.controllers || [ -d /sys/fs/cgroup/memory
 cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | while read -r _ address _ state _; do
   [ "$state" != {_LISTENING} ] || echo "port=${{address#*:}}"
 done
+ip -4 -oneline address show scope global 2>/dev/null | while read -r _ _ _ address _; do
+  echo "address=$address"
+done
 for program in {" ".join(PROGRAMS)}; do
   ! command -v "$program" >/dev/null || echo "program=$program"
 done
@@ -79,6 +83,8 @@ class Facts:
     has_memory_cgroup: bool = True
     #: The TCP ports at which a program listens.
     ports: frozenset[int] = frozenset()
+    #: Its IPv4 addresses. It seems to have none if it lacks the program `ip`.
+    addresses: tuple[IPv4Interface, ...] = ()
     pythons: tuple[Python, ...] = ()
     #: The digest of the wheel that its h9s was installed from; "" if there is none.
     digest: str = ""
@@ -134,6 +140,7 @@ def parse_facts(destination: str, output: str) -> Facts:
         has_docker_snap="snap" in flags,
         has_memory_cgroup="no-memory" not in flags,
         ports=frozenset(int(each, 16) for each in values["port"]),
+        addresses=tuple(map(IPv4Interface, values["address"])),
         pythons=tuple(_python(*words) for each in values["python"] if len(words := each.split()) == 3),
         digest=single("digest"),
         role=str(identity.get("role", "")),

@@ -19,6 +19,7 @@ from h9s.machine.launchers import SYSTEM_PYTHON
 from h9s.machine.setup.facts import Facts
 from h9s.machine.setup.packages import Program, missing_programs
 from h9s.machine_parts.layout import Layout
+from h9s.virtual_ip.address_check import subnet_error
 
 #: Docker, Python and h9s take about 0.7 GiB, and a new server needs half a GiB more.
 _NEEDED_GIB = 2
@@ -109,6 +110,8 @@ def make_plan(request: Request, machines: Sequence[Facts]) -> Plan:
             runs_ingress = (role == SERVER and has_ingress) or bool(facts.configuration.get("ingress"))
             programs = missing_programs(facts.system, has_ingress=runs_ingress) if runs_pods else []
             found += [*_unsuitable(facts), *_missing_by_hand(facts, programs)]
+            if role == SERVER:
+                found += _wrong_virtual_address(facts, request)
             if runs_pods:
                 found += _unsuitable_for_pods(facts, runs_ingress=runs_ingress)
             new.append(_new_machine(facts, role, programs, digest=request.digest))
@@ -233,6 +236,16 @@ def _unsuitable(facts: Facts) -> Iterator[str]:
             f"{facts.node_name!r} cannot be the name of a node: change it with `hostnamectl set-hostname "
             f"NAME`, or set nodeName in {Layout().configuration} there"
         )
+
+
+def _wrong_virtual_address(facts: Facts, request: Request) -> Iterator[str]:
+    """Yield a problem if the address fits none of the machine's interfaces."""
+    address = request.options.get("vip")
+    if not (isinstance(address, str) and facts.addresses):
+        return
+    is_routed = bool(facts.configuration.get("addressCommand"))
+    if error := subnet_error(address, facts.addresses, interface="any interface", is_routed=is_routed):
+        yield f"--vip: {error}. A floating address needs addressCommand in {Layout().configuration}"
 
 
 def _unsuitable_for_pods(facts: Facts, *, runs_ingress: bool) -> Iterator[str]:

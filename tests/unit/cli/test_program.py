@@ -74,7 +74,7 @@ def test_a_missing_configuration_is_explained(
     assert result.exit_code == 2
     assert result.stderr == (
         f"error: no cluster configuration: {tmp_path}/.h9s/howbectl.yaml does not exist. Start a cluster "
-        "with `h9s up`, or specify a configuration file with --config or H9S_CONFIG\n"
+        "with `h9s up` or `h9s setup`, or specify a configuration file with --config or H9S_CONFIG\n"
     )
 
 

@@ -51,6 +51,15 @@ def test_it_says_why_an_important_pod_preempts_nobody():
     assert "priority is 0: check the PriorityClass “high”" in smallest_change(pod, state)
 
 
+@pytest.mark.parametrize(("owner", "other"), [("n1", "n2"), ("n2", "n1")])
+def test_a_device_is_freed_up_on_a_node_that_has_it(owner, other):
+    node, card = sized_node(owner), {"h9s.io/video": "1"}
+    node.status.allocatable.update(card)
+    state = state_of(node, sized_node(other), asking("old", requests=card | {"cpu": "1"}, nodeName=owner))
+    change = smallest_change(asking(requests=card), state)
+    assert change == f"free up 1 of h9s.io/video on {owner}; then it fits on {owner}"
+
+
 def test_a_missing_device_is_named():
     node, pod = sized_node("n1"), asking()
     node.metadata.annotations[device_files.PRESENT] = "/dev/dri/card0"

@@ -227,6 +227,7 @@ async def test_a_stack_keeps_its_checkpoints_in_the_pool(shop: Shop, disk: Disk)
 
     shop.write(COMPOSE, POOL="default")
     assert "stays in the pool hdd until you run `howbectl volume move" in await shop.deploy()
+    assert "names the pool default, but its volume is in hdd" in (await shop.attempt("why -n shop pvc/db"))[1]
 
 
 async def test_commands_tell_of_a_pool(shop: Shop, disk: Disk):

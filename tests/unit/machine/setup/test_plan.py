@@ -7,6 +7,7 @@ import socket
 import subprocess
 from base64 import b64encode
 from dataclasses import replace
+from ipaddress import IPv4Interface
 
 import pytest
 
@@ -115,6 +116,14 @@ def test_all_problems_are_reported_at_once():
         "w to c1, other to c2",
     ):
         assert part in said
+
+
+def test_a_virtual_address_of_another_network_is_refused_before_anything_is_installed():
+    server = machine("m1", addresses=(IPv4Interface("10.0.0.5/24"),))
+    assert "192.168.1.240 is not an address for machines in" in refusal(server, vip="192.168.1.240")
+    assert "this machine's own address" in refusal(server, vip="10.0.0.5")
+    assert plan_for(server, vip="10.0.0.240").new
+    assert plan_for(replace(server, configuration={"addressCommand": "/move"}), vip="192.168.1.240").new
 
 
 def test_machines_that_are_set_up_are_never_changed():
