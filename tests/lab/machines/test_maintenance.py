@@ -71,6 +71,8 @@ def test_doctors_command_ends_a_cut_and_the_drill_says_that_it_was_short(lab):
 
 def test_a_round_waits_until_a_program_no_longer_blocks_the_shutdown(lab):
     before = boot_id(lab, WORKER)
+    # logind holds the blocks, and the laboratory's hosts do not run it.
+    shell(lab, "systemctl unmask systemd-logind; systemctl start systemd-logind", WORKER)
     shell(lab, "systemd-run --unit=busy systemd-inhibit --who=APT --why=installing sleep infinity", WORKER)
     block_until(lambda: "installing" in shell(lab, "systemd-inhibit --list", WORKER))
     shell(lab, f"howbectl cluster reboot --no-wait {WORKER}")
