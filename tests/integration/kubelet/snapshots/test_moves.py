@@ -142,7 +142,7 @@ async def test_the_content_passes_through_replicated_volumes(
         raise UnsupportedError("the kernel has no dm-snapshot")
 
     monkeypatch.setattr(ReplicationManager, "block_snapshot", no_block_snapshot)
-    monkeypatch.setattr(replication, "offer_of", lambda _: replication.Offer("", 8 << 30))
+    monkeypatch.setattr(replication, "offer_of", lambda *_: replication.Offer("", 8 << 30))
     monkeypatch.setattr(ReplicationManager, "_is_named", lambda *_: False)
     monkeypatch.setattr(ReplicationManager, "acquire", acquire)
     monkeypatch.setattr(ReplicationManager, "mounted", lambda _, name, seconds: nullcontext(tmp_path / name))
