@@ -407,9 +407,10 @@ def _added_packages(folder: Path) -> set[str]:
     for DNS providers. Those that this version failed to get count too."""
     packages = _packages(folder)
     added = {name for name, each in packages.items() if each.read_text("REQUESTED") is not None}
-    # pip also counts the libraries in a requirements file as asked for.
-    for path in folder.glob(f"lib/python*/site-packages/{FOLDER}/*.txt"):
-        added -= {name for name, _ in versions_in(path.read_text(encoding="utf-8"))}
+    # pip also counts h9s' own libraries as asked for. The build tools are here only if somebody added them.
+    for file in ("wheels.txt", "sources.txt"):
+        for path in folder.glob(f"lib/python*/site-packages/{FOLDER}/{file}"):
+            added -= {name for name, _ in versions_in(path.read_text(encoding="utf-8"))}
     # pip does not record which extras it was asked for.
     if lexicon := packages.get("dns-lexicon"):
         added |= {re.split(r"[^\w-]", each)[0] for each in lexicon.requires or () if "extra ==" in each}

@@ -59,7 +59,7 @@ def write_wheel(
         name, number, _ = Path(hashed).name.split("-", 2)
         digest = hashlib.sha256(Path(hashed).read_bytes()).hexdigest()
         files[f"{FOLDER}/wheels.txt"] = f"{name}=={number} \\\n    --hash=sha256:{digest}\n"
-        files |= {f"{FOLDER}/sources.txt": "", f"{FOLDER}/build.txt": ""}
+        files |= {f"{FOLDER}/sources.txt": "", f"{FOLDER}/build.txt": "builder==3.0\n"}
     if repairs:
         files["h9s/demo.py"] = files.pop("h9s.py")
         files[f"{info}/entry_points.txt"] = files[f"{info}/entry_points.txt"].replace("h9s:", "h9s.demo:")
@@ -176,9 +176,12 @@ def test_a_library_is_installed_only_with_its_hash(installation: Installation, t
     assert list(installation.folder.glob("1.0/lib/*/*/needed.py"))
 
     # It does not count as a package that the user has added, which a version for a new Python would get too.
+    write_wheel(tmp_path, "3.0", distribution="builder", programs="")
+    installation.add_packages("1.0", ["builder"], find_links=links)
     make_older(installation.folder / "1.0")
     later = installation.install(write_wheel(tmp_path, "2.0"), find_links=links)
     assert not list(installation.folder.glob(f"{later}/lib/*/*/needed.py"))
+    assert list(installation.folder.glob(f"{later}/lib/*/*/builder.py"))
 
 
 def make_older(folder: Path) -> None:
