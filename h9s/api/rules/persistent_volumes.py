@@ -247,10 +247,10 @@ def storage_class_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors
 
 
 def _parameter_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors:
-    """Return what is wrong with the parameters of a class of a built-in provisioner."""
+    """Return what is wrong with a class's parameters. Those of an external provisioner only need names."""
     parameters, is_local = storage_class.parameters, storage_class.provisioner in LOCAL_PATH_PROVISIONERS
     if not is_local and storage_class.provisioner != replication.PROVISIONER:
-        return []
+        return check.recent(check.error("parameters", "a name must not be empty" if "" in parameters else ""))
     errors: FieldErrors = []
     if pools.PARAMETER in parameters:
         errors += check.dns_label(f"parameters[{pools.PARAMETER}]", parameters[pools.PARAMETER])
