@@ -18,7 +18,7 @@ import math
 import socket
 import struct
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 
@@ -164,9 +164,18 @@ class ProbeEndpoint:
             return await _ask(asking, address, question, seconds)
 
     async def _socket(self, kind: int = socket.SOCK_DGRAM, protocol: int = 0) -> socket.socket:
-        return await asyncio.get_running_loop().run_in_executor(
-            self._thread, socket.socket, socket.AF_INET, kind | socket.SOCK_NONBLOCK, protocol
-        )
+        creating = self._thread.submit(socket.socket, socket.AF_INET, kind | socket.SOCK_NONBLOCK, protocol)
+        try:
+            return await asyncio.wrap_future(creating)
+        except asyncio.CancelledError:
+            # The thread may have begun to create the socket, which nobody else would close.
+            creating.add_done_callback(_close_unused)
+            raise
+
+
+def _close_unused(creating: Future[socket.socket]) -> None:
+    if not creating.cancelled() and creating.exception() is None:
+        creating.result().close()
 
 
 async def _ask(asking: socket.socket, address: tuple[str, int], question: bytes, seconds: float) -> bytes:
