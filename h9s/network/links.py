@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Iterator, Set
+from collections.abc import Callable, Iterable, Iterator, Set
 from contextlib import contextmanager
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
@@ -20,7 +20,7 @@ from types import TracebackType
 from typing import Any, Literal
 
 from pyroute2 import IPRoute
-from pyroute2.netlink.exceptions import NetlinkError
+from pyroute2.netlink.exceptions import NetlinkDumpInterrupted, NetlinkError
 
 from h9s.errors import H9sError
 from h9s.network import veth
@@ -34,6 +34,8 @@ _ITSELF = 0x02
 _IFF_UP = 0x1
 _RTN_UNICAST = 1
 _RTNH_F_ONLINK = 0x4
+#: How often a list is read before it is an error that it keeps changing.
+_LIST_ATTEMPTS = 20
 
 
 class LinkError(H9sError):
@@ -106,13 +108,29 @@ class Links:
     ) -> None:
         self.close()
 
+    def _whole_list(self, what: str, read: Callable[[IPRoute], Iterable[Any]]) -> list[Any]:
+        """Return the messages of a list of devices or addresses.
+
+        The kernel sends a long list in parts. If the list changes in between, as when a container starts,
+        entries may be missing. The kernel then says so, and the list is read again.
+        """
+        with _step(f"list {what}"):
+            for _ in range(_LIST_ATTEMPTS):
+                try:
+                    return list(read(self._route))
+                except NetlinkDumpInterrupted:
+                    # The old connection still has the rest of the list, and takes no request for another.
+                    self._route.close()
+                    self._route = IPRoute()
+        raise LinkError(f"cannot list {what}: they keep changing", errno.EAGAIN)
+
     # -- links
 
     def links(self, *, master: int = 0) -> list[Link]:
         """Return all devices, or those of one bridge."""
-        with _step("list links"):
-            wanted = {"master": master} if master else {}
-            return [_link(message) for message in self._route.get_links(**wanted)]
+        # pyroute2's own filter could drop the message in which the kernel says that the list has changed.
+        links = [_link(message) for message in self._whole_list("links", lambda route: route.get_links())]
+        return [link for link in links if not master or link.master == master]
 
     def link(self, name: str) -> Link | None:
         """Return the device of that name."""
@@ -214,8 +232,7 @@ class Links:
 
     def addresses(self) -> list[tuple[int, IPv4Interface]]:
         """Return all addresses of the host, with the index of their device."""
-        with _step("list addresses"):
-            messages = list(self._route.get_addr(family=socket.AF_INET))
+        messages = self._whole_list("addresses", lambda route: route.get_addr(family=socket.AF_INET))
         return [
             (message["index"], IPv4Interface((_own_address(message), message["prefixlen"])))
             for message in messages
