@@ -94,6 +94,19 @@ class LineFormatter(logging.Formatter):
         return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
+class _WithoutDepartedClients(logging.Filter):
+    """Hides the traceback that grpcio logs if a client leaves while a message is being sent to it.
+
+    That is an ordinary end of a watch or of `howbectl logs`. grpcio is silent about it only if it learns of
+    the client's departure first. An operation that gRPC refuses to begin has another text, and is logged.
+    """
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        if not record.name.startswith("grpc.") or not record.exc_info:
+            return True
+        return not str(record.exc_info[1]).startswith('Failed "execute_batch"')
+
+
 def configure_logging(name: str, *, level: str = "") -> None:
     """Log one line per record to stderr. `level` defaults to $H9S_LOG_LEVEL, then INFO. Raises UsageError."""
     wanted = (level or os.environ.get("H9S_LOG_LEVEL") or "INFO").strip().upper()
@@ -102,6 +115,7 @@ def configure_logging(name: str, *, level: str = "") -> None:
     handler = logging.StreamHandler(sys.stderr)
     line = "%(asctime)s %(levelname)s %(writer)s %(name)s: %(message)s"
     handler.setFormatter(LineFormatter(line, defaults={"writer": name}))
+    handler.addFilter(_WithoutDepartedClients())
     # Setting a level writes to every logger, which costs a forked process a megabyte of shared memory.
     is_set = logging.getLevelName(logging.root.level) == wanted
     logging.basicConfig(level=None if is_set else wanted, handlers=[handler], force=True)

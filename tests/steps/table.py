@@ -114,7 +114,7 @@ _API = Step(
     (
         Tests(
             "integration/apiserver integration/gateway integration/test_bad_settings.py"
-            " integration/test_daemon.py integration/test_stream_server.py",
+            " integration/test_daemon.py integration/test_daemon_log.py integration/test_stream_server.py",
             without="integration/gateway/access",
             processes=_WAITING,
         ),
