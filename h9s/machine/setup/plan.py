@@ -243,6 +243,9 @@ def _wrong_virtual_address(facts: Facts, request: Request) -> Iterator[str]:
     address = request.options.get("vip")
     if not (isinstance(address, str) and facts.addresses):
         return
+    if error := subnet_error(address, facts.addresses, interface="any interface", is_routed=True):
+        yield f"--vip: {error}"
+        return
     is_routed = bool(facts.configuration.get("addressCommand"))
     if error := subnet_error(address, facts.addresses, interface="any interface", is_routed=is_routed):
         yield f"--vip: {error}. A floating address needs addressCommand in {Layout().configuration}"

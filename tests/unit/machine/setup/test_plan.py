@@ -122,6 +122,8 @@ def test_a_virtual_address_of_another_network_is_refused_before_anything_is_inst
     server = machine("m1", addresses=(IPv4Interface("10.0.0.5/24"),))
     assert "192.168.1.240 is not an address for machines in" in refusal(server, vip="192.168.1.240")
     assert "this machine's own address" in refusal(server, vip="10.0.0.5")
+    assert "addressCommand" in refusal(server, vip="192.168.1.240")
+    assert "addressCommand" not in refusal(server, vip="10.0.0.5")
     assert plan_for(server, vip="10.0.0.240").new
     assert plan_for(replace(server, configuration={"addressCommand": "/move"}), vip="192.168.1.240").new
 
