@@ -186,6 +186,7 @@ def _cost(reason: Reason) -> float:
     resources, which costs less than giving up a rule."""
     if reason.shortage:
         if not reason.shortage.allocatable:
+            # A node that lacks the resource is a worse choice than one where all of it is in use.
             return 2.2
         # This goes from 1, if almost all of the request is free, to 2, if nothing is.
         return 2 - max(reason.shortage.free, 0) / reason.shortage.requested

@@ -49,6 +49,10 @@ def stateful_set():
         (claim(volumeAttributesClassName="fast"), "spec.volumeAttributesClassName"),
         (stateful_set(), "spec.volumeClaimTemplates[0].spec.dataSource"),
         (local_class("rancher.io/local-path"), "parameters"),
+        (
+            made("storage.k8s.io/v1", "StorageClass", provisioner="example.com/a", parameters={"": "a"}),
+            "parameters",
+        ),
     ],
 )
 def test_a_new_object_is_refused_and_a_stored_one_is_not(new, path):

@@ -111,6 +111,13 @@ def test_the_doctor_does_not_wait_for_a_disk_that_hangs(machine, monkeypatch):
     assert "the pool data does not answer" in str(finding)
 
 
+def test_the_doctor_advises_a_reload_for_a_pool_that_was_just_named(machine):
+    machine.mounts[str(machine.folder)] = "ext4"
+    found = checks.examine_pools({"data": str(machine.folder)}, "n1", machine.data_dir)
+    (finding,) = checks.pool_findings(found)
+    assert "systemctl reload h9s" in str(finding)
+
+
 def test_a_mistyped_folder_is_named(machine):
     machine.folder.rmdir()
     assert f"there is no folder {machine.folder}" in machine.look()

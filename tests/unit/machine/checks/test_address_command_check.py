@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 from h9s.client.events import EventRecorder
@@ -28,6 +29,23 @@ def causes(files: MachineFiles) -> list[tuple[str, str]]:
     return [(each.level, each.cause) for each in address_command_findings(files)]
 
 
+@asynccontextmanager
+async def holding_the_address(files: MachineFiles):
+    command = AddressCommand(
+        files.settings.address_command,
+        node_name="m1",
+        recorder=EventRecorder(new_client(FakeApi()), "test"),
+        report=failures_file(files.layout.address_failures).save,
+    )
+    running = asyncio.create_task(command.run())
+    try:
+        command.follow([ADDRESS])
+        yield command
+    finally:
+        running.cancel()
+        await asyncio.wait([running])
+
+
 def test_a_command_that_cannot_run_is_a_fault_before_it_is_needed(tmp_path):
     files, program = machine_with_command(tmp_path), tmp_path / "move-address"
     assert causes(files) == [("error", f"the address command {program} does not exist")]
@@ -46,15 +64,7 @@ async def test_a_failed_call_is_a_fault_until_a_later_one_succeeds(tmp_path):
     allowed, log = tmp_path / "allowed", tmp_path / "log"
     program.write_text(f'#!/bin/sh\n[ -e {allowed} ] || {{ echo denied >&2; exit 7; }}\necho "$@" >> {log}\n')
     program.chmod(0o700)
-    command = AddressCommand(
-        files.settings.address_command,
-        node_name="m1",
-        recorder=EventRecorder(new_client(FakeApi()), "test"),
-        report=failures_file(files.layout.address_failures).save,
-    )
-    running = asyncio.create_task(command.run())
-    try:
-        command.follow([ADDRESS])
+    async with holding_the_address(files) as command:
         await until(lambda: causes(files))
         ((level, cause),) = causes(files)
         assert level == "error"
@@ -63,6 +73,13 @@ async def test_a_failed_call_is_a_fault_until_a_later_one_succeeds(tmp_path):
         await until(lambda: not causes(files))
         command.follow([])
         await until(lambda: log.read_text() == f"take {ADDRESS}\nrelease {ADDRESS}\n")
-    finally:
-        running.cancel()
-        await asyncio.wait([running])
+
+
+async def test_a_script_without_an_interpreter_is_told_what_it_lacks(tmp_path):
+    files, program = machine_with_command(tmp_path), tmp_path / "move-address"
+    program.write_text("true\n")
+    program.chmod(0o700)
+    async with holding_the_address(files):
+        await until(lambda: causes(files))
+        ((_, cause),) = causes(files)
+        assert cause.endswith("a script must begin with a line such as #!/bin/sh")
