@@ -47,6 +47,8 @@ def lab(request):
         made.run(LAPTOP, "install", "/dev/stdin", "/usr/local/bin/ssh", text=LOGGING_SSH)
         # Many people have a greeting in their shell's start-up file.
         made.run("h3", "sh", "-c", "echo 'echo Welcome' >/root/.bashrc")
+        # The manual has owners of rented servers write this file first.
+        made.run("h4", "sh", "-c", "mkdir /etc/h9s; echo 'interface: eth0' >/etc/h9s/config.yaml")
         yield made
         if request.session.testsfailed > failed:
             print_journals(made)
@@ -128,6 +130,11 @@ def test_an_interrupted_run_is_continued(lab, setup):
     assert "`h9s doctor` finds no fault" in said
     assert f"The web page: https://{lab.topology.free_address}:7404/" in said
     assert on_laptop(lab, "pgrep -u $(id -u) -x ssh || true") == ""
+
+
+def test_a_setting_that_a_machine_had_before_is_kept(lab):
+    lines = lab.run("h4", "cat", "/etc/h9s/config.yaml").splitlines()
+    assert {"interface: eth0", f"vip: {lab.topology.free_address}"} <= set(lines)
 
 
 def test_the_laptop_controls_the_cluster(lab):
