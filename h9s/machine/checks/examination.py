@@ -152,7 +152,8 @@ async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
         # This machine has lost its address. That alone makes these two checks fail, and their advice would
         # blame other machines.
         checks = [[each for each in found if each.name not in ("servers", "gateways")] for found in checks]
-    errors = tuple(fault(error, "fix this file") for error in files.errors)
+    step = "fix this file first, because the other checks cannot use it and may be wrong"
+    errors = tuple(fault(error, step) for error in files.errors)
     return [Check("files", "all can be read", errors), *(check for found in checks for check in found)]
 
 

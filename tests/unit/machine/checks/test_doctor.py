@@ -316,6 +316,7 @@ async def test_a_damaged_file_is_a_finding_and_the_other_checks_go_on(tmp_path, 
     checks = {check.name: check for check in await examine(read_machine_files(layout), clock=SystemClock())}
     (finding,) = checks["files"].findings
     assert "unknown value 'podman'" in finding.cause
+    assert "the other checks cannot use it" in finding.next_step
     assert "neither a server nor a worker" in checks["processes"].summary
     assert "no Docker Engine responds" in checks["docker"].findings[0].cause
 
