@@ -54,6 +54,7 @@ class Storage:
     volumes: Mapping[str, PersistentVolume]
     records: Mapping[str, ReplicatedVolume]
     ready: set[str] | None
+    node_pools: Mapping[str, pools.Pools]
     forbidden: Sequence[str]
     groups: Sequence[SnapshotGroup] = ()
 
@@ -91,6 +92,7 @@ async def read_storage(client: Client, namespace: str) -> Storage:
         volumes={each.metadata.name: each for each in await read(PersistentVolume)},
         records={each.metadata.name: each for each in await read(ReplicatedVolume)},
         ready=None if "nodes" in forbidden else ready_names(nodes),
+        node_pools={node.metadata.name: pools.of_node(node) for node in nodes},
         forbidden=forbidden,
         groups=await list_if_visible(client, SnapshotGroup, namespace),
     )
@@ -167,6 +169,15 @@ def _pool(seen: Storage, claim: PersistentVolumeClaim) -> str:
     return "" if volume is None else pools.of_volume(volume)
 
 
+def _pool_problem(seen: Storage, volume: PersistentVolume) -> str:
+    """Return why the node of a local volume cannot use the volume's pool; "" if it can, or is not known."""
+    node = home_of(volume)
+    if not storage.is_local_path(volume) or node not in seen.node_pools:
+        return ""
+    why = pools.problem(seen.node_pools[node], pools.of_volume(volume))
+    return f"its volume is on {node}, and {why}" if why else ""
+
+
 def _size(claim: PersistentVolumeClaim) -> str:
     return claim.status.capacity.get("storage") or claim.spec.resources.requests.get("storage") or NONE
 
@@ -186,7 +197,10 @@ def _summary(seen: Storage, claim: PersistentVolumeClaim) -> _Summary:
         phase = replication.shown_phase(record)
         summary = _Summary(phase, copies_of(record, seen.ready), record.status.message)
     elif volume is not None and not replication.is_replicated(volume):
-        summary = _Summary(status, _single_copy(volume, seen.ready))
+        problem = _pool_problem(seen, volume)
+        summary = _Summary(
+            replication.UNAVAILABLE if problem else status, _single_copy(volume, seen.ready), problem
+        )
     elif volume is not None and "replicatedvolumes" not in seen.forbidden:
         summary = _Summary(replication.UNAVAILABLE, UNKNOWN, "the cluster has no record of its copies")
     elif condition is not None:

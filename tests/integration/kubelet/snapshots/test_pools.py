@@ -237,8 +237,12 @@ async def test_commands_tell_of_a_pool(shop: Shop, disk: Disk):
     assert "1 new on n2" in (await shop.attempt(shop.deploy_line("--plan")))[1]
     await shop.deploy()
     assert (await shop.run("volume ls -n shop")).splitlines()[1].split()[:3] == ["db", "local-path", "hdd"]
+    assert " Bound " in await shop.run("volume ls -n shop")
     disk.unmount()
     await shop.until(lambda: problem(shop))
+    listed = await shop.run("volume ls -n shop -o wide")
+    assert " Unavailable " in listed
+    assert "its volume is on n2, and its pool hdd is not mounted" in listed
     assert "is not mounted" in await shop.run("describe node n2")
     for subject in ("node/n2", "pvc/db"):
         assert "its pool hdd is not mounted" in (await shop.attempt(f"why -n shop {subject}"))[1]
