@@ -19,8 +19,8 @@ async def test_a_socket_is_closed_if_the_probe_is_cancelled_while_it_is_created(
         may_end.wait()
         return created
 
-    monkeypatch.setattr(probe_endpoint.namespaces, "enter_new", lambda: None)
-    monkeypatch.setattr(probe_endpoint.socket, "socket", create)
+    monkeypatch.setattr("h9s.network.namespaces.enter_new", lambda: None)
+    monkeypatch.setattr("socket.socket", create)
     endpoint = probe_endpoint.ProbeEndpoint(IPv4Address("10.0.0.1"), IPv4Network("10.0.0.0/16"), clock=Mock())
     opening = asyncio.create_task(endpoint.open())
     try:
