@@ -34,7 +34,7 @@ _ITSELF = 0x02
 _IFF_UP = 0x1
 _RTN_UNICAST = 1
 _RTNH_F_ONLINK = 0x4
-#: How often a list is read before it is an error that it keeps changing.
+#: How many times to read a list that keeps changing before giving up.
 _LIST_ATTEMPTS = 20
 
 

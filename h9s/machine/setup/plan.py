@@ -243,6 +243,7 @@ def _wrong_virtual_address(facts: Facts, request: Request) -> Iterator[str]:
     address = request.options.get("vip")
     if not (isinstance(address, str) and facts.addresses):
         return
+    # An address that is wrong even as a floating one, such as the machine's own, gets no hint at the command.
     if error := subnet_error(address, facts.addresses, interface="any interface", is_routed=True):
         yield f"--vip: {error}"
         return

@@ -45,8 +45,8 @@ _COUNTS = {
 class Storage:
     """The objects about volumes that the user may read.
 
-    `ready` has the names of the ready nodes, or is None if the user may not list nodes. `forbidden` has the
-    plurals of all kinds that the user may not list.
+    `ready` has the names of the ready nodes, or is None if the user may not list nodes. `node_pools` has
+    the pools of each node by its name. `forbidden` has the plurals of all kinds that the user may not list.
     """
 
     claims: Sequence[PersistentVolumeClaim]
