@@ -132,6 +132,8 @@ OWN_RESOURCES: tuple[Resource, ...] = (
     Resource(OWN_VERSION, "Failover", "failovers", False, ("create", "get", "list")),
     Resource(OWN_VERSION, "BackupRemoval", "backupremovals", False, ("get",)),
     Resource(OWN_VERSION, "Plan", "plans", False, ("get",)),
+    Resource(OWN_VERSION, "Recipient", "recipients", False, ("list",)),
+    Resource(OWN_VERSION, "RecipientAction", "recipientactions", False, ("create",)),
     Resource(OWN_VERSION, "Replica", "replicas", False, ("get", "list")),
     Resource(OWN_VERSION, "NodeUsage", "nodeusages", False, ("get", "list")),
     Resource(OWN_VERSION, "PodUsage", "podusages", True, ("get", "list")),

@@ -8,7 +8,7 @@ object with independent problems has a subject NAME/TOPIC for each.
 from __future__ import annotations
 
 from collections.abc import Mapping, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from h9s.diagnosis.verdict import Subject, Verdict
 
@@ -21,20 +21,25 @@ _SHORT_WAIT = 30.0
 @dataclass(frozen=True)
 class Observation:
     """What the cluster showed at one time. `existing` has all subjects that were seen, with or without a
-    problem. `kinds` are the kinds of subjects that could be read."""
+    problem. `kinds` are the kinds of subjects that could be read. `idle` has the subjects that cannot have a
+    problem because somebody has turned them off, each with a clause such as "it was stopped"."""
 
     problems: Mapping[Subject, Verdict]
     existing: Set[Subject]
     kinds: Set[str]
+    idle: Mapping[Subject, str] = field(default_factory=dict)
 
-    def has(self, subject: Subject) -> bool:
-        """Return whether the subject exists. For NAME/TOPIC, the object NAME counts."""
-        return subject in self.existing or subject._replace(name=subject.name.split("/")[0]) in self.existing
+    def end_of(self, subject: Subject) -> str:
+        """Return why a subject has no problem, or "" if it is well. For NAME/TOPIC, NAME counts."""
+        whole = subject._replace(name=subject.name.split("/")[0])
+        if subject not in self.existing and whole not in self.existing:
+            return "it no longer exists"
+        return self.idle.get(whole, "")
 
 
 @dataclass(frozen=True)
 class Alert:
-    """One line of a message. A resolved alert has a cause only if its subject is gone."""
+    """One line of a message. A resolved alert has a cause only if its subject is gone or turned off."""
 
     subject: Subject
     is_firing: bool
@@ -70,7 +75,7 @@ class AlertTracker:
             if subject not in firing and now - self._unwell_since[subject][0] >= self._wait(subject, problem)
         ]
         alerts += [
-            Alert(subject, is_firing=False, cause="" if seen.has(subject) else "it no longer exists")
+            Alert(subject, is_firing=False, cause=seen.end_of(subject))
             for subject, since in self._well_since.items()
             if now - since >= self._short
         ]

@@ -87,15 +87,16 @@ class Follower:
 
     async def _notify(self, secret: Secret) -> None:
         await load_modules("h9s.notifier.notifier")
-        from h9s.notifier.notifier import RULES, notifier_for
+        from h9s.notifier.notifier import RULES, notify
         from h9s.settings.table import Notifications
 
         on_sent = partial(logger.info, "sent: %r")
-        notifier = notifier_for(
-            self._client, Notifications.of(secret), on_sent=on_sent, warn=logger.warning, on_server=True
-        )
+        setting = Notifications.of(secret)
         async with asyncio.TaskGroup() as group:
-            group.create_task(notifier.run(), name=NOTIFIER)
+            group.create_task(
+                notify(self._client, setting, on_sent=on_sent, warn=logger.warning, on_server=True),
+                name=NOTIFIER,
+            )
             # This Lease tells the other servers' notifiers which version of the rules this one has.
             group.create_task(
                 IdentityLease(self._client, NOTIFIER, self._machine, rules=str(RULES)).run(),

@@ -10,12 +10,15 @@ import asyncio
 from collections.abc import Callable
 from functools import cache, partial
 
+from h9s._pb.apps_pb2 import DaemonSet
+from h9s._pb.batch_pb2 import CronJob, Job
 from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.core_pb2 import Node
 from h9s._pb.sync_pb2 import Sync
 from h9s.api.backups import backups
-from h9s.api.kinds import kind_of
+from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.nodes.heartbeats import lost_for_good_time
+from h9s.api.stacks.stopped_services import is_stopped
 from h9s.api.volumes.last_copies import ready_names
 from h9s.client.access.certificate_expiry import Certificates, read_certificates
 from h9s.client.client import Client
@@ -25,8 +28,9 @@ from h9s.diagnosis.nodes import of_hung_processes
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.rules import WORKLOAD_KINDS, listed_objects, top_level
 from h9s.diagnosis.syncs import problems_of
-from h9s.diagnosis.verdict import Subject, Verdict, subject_of, warning
+from h9s.diagnosis.verdict import Subject, Verdict, is_deleted, subject_of, warning
 from h9s.diagnosis.volumes import BACK_UP, of_waiting_volumes
+from h9s.diagnosis.workloads import Replicated
 from h9s.errors import ForbiddenError
 from h9s.notifier.alerts import CERTIFICATE, Observation
 from h9s.notifier.kept_lists import KeptLists
@@ -64,10 +68,16 @@ class Observer:
         self._namespace = namespace
         #: The cache makes `warn` run only once for each text.
         self._warn_once = cache(warn)
+        #: The notifiers of all destinations share the kept lists, so they look one after another.
+        self._turn = asyncio.Lock()
 
     async def observe(self) -> Observation:
         """Return the present problems. Raises an error if the workloads cannot be listed. Other kinds that
         the client may not list are left out, with a warning."""
+        async with self._turn:
+            return await self._observe()
+
+    async def _observe(self) -> Observation:
         client, now = self._client, self._client.clock.wall()
         reader = Reader(client, asks_scheduler=not self._namespace)
         if self._kept:
@@ -98,7 +108,8 @@ class Observer:
                 found |= certificate_problems(certificates, now=now)
                 existing |= {Subject(CERTIFICATE, "", each.holder) for each in certificates.everything}
                 kinds.add(CERTIFICATE)
-        return Observation(found, existing, kinds - unreadable)
+        idle = {subject_of(each): clause for each in objects if (clause := why_idle(each))}
+        return Observation(found, existing, kinds - unreadable, idle)
 
     async def _servers(self, reader: Reader) -> dict[Subject, Verdict]:
         try:
@@ -131,6 +142,21 @@ class Observer:
                 raise error
             self._warn_once(f"{kind.plural} are not monitored: {error.message}")
         return {kind.kind for kind in refused}
+
+
+def why_idle(obj: ApiObject) -> str:
+    """Return how somebody has turned the object off, or "". That ends its problem, but is no recovery."""
+    if is_deleted(obj):
+        return "it is being deleted"
+    if is_stopped(obj):
+        return "it was stopped"
+    if isinstance(obj, Replicated) and not isinstance(obj, DaemonSet) and obj.spec.replicas == 0:
+        return "it was scaled to 0"
+    if isinstance(obj, Job | CronJob) and obj.spec.suspend:
+        return "it was suspended"
+    if isinstance(obj, Sync) and obj.spec.paused:
+        return "it was paused"
+    return ""
 
 
 def _with_topic(subject: Subject, problem: Verdict) -> Subject:

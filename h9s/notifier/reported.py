@@ -32,7 +32,7 @@ def storable(subject: Subject) -> Subject:
 def with_storable_subjects(seen: Observation) -> Observation:
     """Return the observation with `storable` subjects."""
     problems = {storable(subject): problem for subject, problem in seen.problems.items()}
-    return Observation(problems, set(map(storable, seen.existing)), seen.kinds)
+    return Observation(problems, set(map(storable, seen.existing)), seen.kinds, seen.idle)
 
 
 def to_text(subjects: Iterable[Subject]) -> str:

@@ -33,7 +33,7 @@ _WORDS = {
 
 
 class DeliveryError(H9sError):
-    """The webhook has not taken a message."""
+    """A destination has not taken a message."""
 
 
 def sentence(alert: Alert, *, quote: str = "") -> str:
@@ -41,8 +41,8 @@ def sentence(alert: Alert, *, quote: str = "") -> str:
     subject = _name(str(alert.subject), quote)
     firing, resolved = _WORDS.get(alert.subject.kind, ("is unhealthy", "is healthy again"))
     if not alert.is_firing:
-        # A resolved alert has a cause only if its subject is gone.
-        return f"{subject} {'no longer exists' if alert.cause else resolved}"
+        # The cause of a resolved alert is a clause of h9s' own, such as "it was stopped".
+        return f"{subject} {alert.cause.removeprefix('it ') or resolved}"
     line = f"{subject} {firing}"
     if cause := _quoted(alert.cause, quote):
         line += f": {cause}"

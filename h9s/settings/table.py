@@ -11,7 +11,8 @@ A setting is declared as `setting(type, default, meaning)`, and the default None
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Mapping
+from typing import Any, Self
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
@@ -25,6 +26,7 @@ from h9s.api.access import oidc
 from h9s.api.cluster import notifications
 from h9s.api.ingress import acme
 from h9s.api.scheduling import rebalancing
+from h9s.errors import InvalidError
 from h9s.settings.schema import DURATION, FLAG, HOST, LIST, MAPPING, NUMBER, TEXT, Group, Place, setting
 from h9s.syntax.addresses import is_ip
 from h9s.syntax.durations import DAY
@@ -181,15 +183,15 @@ class Notifications(
 ):
     """The messages that the servers send when something is unhealthy."""
 
-    note = "The webhook was not tested. Run `howbectl notify --test` to test it."
+    note = "No message was sent. Run `howbectl notify --test` to test the setting."
 
     url: str = setting(
         TEXT,
-        None,
-        "The URL to POST the messages to.",
+        "",
+        "The URL to POST the messages to, as JSON.",
         name="webhook",
         credential=True,
-        check=notifications.url_problem,
+        check=lambda url: url and notifications.url_problem(url),
     )
     after: float = setting(
         DURATION,
@@ -198,6 +200,25 @@ class Notifications(
         check=lambda seconds: "must not be negative" if seconds < 0 else "",
     )
     cluster: str = setting(TEXT, "h9s", "The name of the cluster in messages.", name="name")
+    recipients: tuple[str, ...] = setting(
+        LIST,
+        (),
+        "Apprise URLs of mailboxes, chats and other services that get the messages.",
+        credential=True,
+        check=notifications.recipients_problem,
+    )
+
+    @classmethod
+    def from_data(cls, data: Mapping[str, bytes | str]) -> Self:
+        """Read the values, and raise InvalidError if the messages would go nowhere."""
+        values = super().from_data(data)
+        if not values.url and not values.recipients:
+            raise InvalidError("a webhook is required unless there are recipients")
+        return values
+
+    def data(self) -> dict[str, bytes]:
+        """Return the entries. A setting without recipients is stored as every release stores it."""
+        return {key: entry for key, entry in super().data().items() if key != "recipients" or entry}
 
 
 class Rebalancing(

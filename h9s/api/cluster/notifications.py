@@ -2,13 +2,23 @@
 
 from __future__ import annotations
 
-from urllib.parse import urlsplit
+import re
+from collections.abc import Sequence
+from urllib.parse import parse_qs, urlsplit
 
 NAMESPACE, NAME = "kube-system", "h9s-notify"
 #: The component that follows the setting on each server. It holds an identity lease.
 NOTIFIER = "notifier"
 #: Notifiers list what they have reported in ConfigMaps whose names have this prefix.
 STATE_PREFIX = "notify-"
+#: The key of such a ConfigMap that says why messages are waiting.
+FAILURE_KEY = "failure"
+#: Each recipient has a notifier of its own on every server.
+MOST_RECIPIENTS = 10
+_LONGEST_URL = 8000
+_RECIPIENT = re.compile(r"(?P<scheme>[a-zA-Z0-9]{1,32})://\S*")
+#: The services whose scheme does not tell their name.
+_SERVICE_NAMES = {"tgram": "Telegram", "discord": "Discord", "ntfys": "ntfy"}
 
 
 def url_problem(url: str) -> str:
@@ -21,3 +31,28 @@ def url_problem(url: str) -> str:
     if parts.scheme not in ("http", "https") or not parts.hostname:
         return "must begin with https:// or http://, followed by a host"
     return "must be one line, with nothing but the URL" if "\n" in url else ""
+
+
+def recipient_problem(url: str) -> str:
+    """Return why a text cannot be the URL of a recipient, or "". The answer never repeats the text."""
+    if len(url) > _LONGEST_URL:
+        return f"must not be longer than {_LONGEST_URL} characters"
+    if not (url.isprintable() and _RECIPIENT.fullmatch(url)):
+        return "must be a URL without spaces, such as ntfys://HOST/TOPIC"
+    return ""
+
+
+def recipients_problem(urls: Sequence[str]) -> str:
+    """Return why a cluster cannot have these recipients, or ""."""
+    if len(urls) > MOST_RECIPIENTS:
+        return f"must be at most {MOST_RECIPIENTS}"
+    return next(filter(None, map(recipient_problem, urls)), "")
+
+
+def recipient_label(url: str) -> str:
+    """Return what to call a recipient. For most services, even the host in the URL is a credential."""
+    scheme, _, rest = url.partition("://")
+    scheme = scheme.lower()
+    if scheme in ("mailto", "mailtos"):
+        return " ".join(("e-mail", *(f"to {to}" for to in parse_qs(rest.partition("?")[2]).get("to", ()))))
+    return _SERVICE_NAMES.get(scheme, scheme)

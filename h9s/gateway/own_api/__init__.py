@@ -66,6 +66,8 @@ def handlers(
         "Drain": partial(drains.serve, clock=clock),
         "Failover": raft.failovers,
         "Plan": plans.serve,
+        "Recipient": _recipients,
+        "RecipientAction": _recipients,
         "Replica": raft.replicas,
         "NodeUsage": usage.serve,
         "PodUsage": usage.serve,
@@ -98,6 +100,14 @@ async def _stacks(
     return await stacks.serve(
         request, definitions=definitions, workers=workers, pushes=pushes, answers=answers
     )
+
+
+async def _recipients(request: ApiRequest) -> web.StreamResponse:
+    # The module is imported at its first use, as in `_stacks`.
+    await load_modules("h9s.gateway.own_api.recipients")
+    from h9s.gateway.own_api import recipients
+
+    return await recipients.serve(request)
 
 
 async def _submit(

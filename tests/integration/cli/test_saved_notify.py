@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import re
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
@@ -19,9 +20,12 @@ from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.config import ClientConfig
+from h9s.notifier import saved
+from h9s.notifier.destinations import Recipient
 from h9s.notifier.follower import Follower
 from h9s.notifier.observer import Observer
 from h9s.settings import table
+from tests.mail_server import mail_server, text_of
 from tests.waiting import until
 
 
@@ -131,3 +135,35 @@ async def test_the_advice_to_try_a_saved_webhook_works(run):
         await asyncio.to_thread(run, "cluster settings apply -f -", stdin=document)
         await asyncio.to_thread(run, table.Notifications.note.split("`")[1].removeprefix("howbectl "))
     assert received == ["This is a test message from howbectl notify."]
+
+
+async def test_recipients_are_kept_beside_the_webhook_and_one_that_fails_holds_up_no_other(
+    config, run, tmp_path
+):
+    dead = "ntfy://127.0.0.1:1/s3cret?mode=private"
+    with mail_server("me", "s3cret") as mail:
+        mailbox = f"mailto://{mail.address}?user=me&pass=s3cret&from=h9s@example.org&to=team@example.org"
+        async with webhook() as (url, received), following(config, tmp_path / "copy") as client:
+            await asyncio.to_thread(run, f"notify --webhook {url} --after 0s --name lab --save")
+            (tmp_path / "urls").write_text(f"\ufeff# ours\r\n{mailbox}\r\n\r\n{dead}")
+            said = await asyncio.to_thread(run, f"notify --recipient-file {tmp_path}/urls --save")
+            assert "e-mail to team@example.org, ntfy (--name lab, --after 0s)" in said
+
+            target = await client.create(
+                BackupTarget(metadata=ObjectMeta(name="late"), spec=BackupTargetSpec(url="/late"))
+            )
+            target.status.proven_due_time.seconds = 1
+            await client.update_status(target)
+            await until(lambda: received and mail.messages)
+            await until(lambda: saved.failure_of(client, Recipient(dead)))
+            assert (len(received), len(mail.messages)) == (1, 1)
+            assert "a proven backup is overdue" in text_of(mail.messages[0])
+
+            (id_,) = re.findall(r"(\w+)  ntfy", said)
+            said += await asyncio.to_thread(run, f"notify --remove-recipient {id_}")
+            said += await asyncio.to_thread(run, f"notify --webhook {url}2 --save")
+            setting = saved.setting_in(await saved.read_secret(client))
+            await asyncio.to_thread(run, "notify --remove")
+            await client.delete(BackupTarget, "late")
+    assert setting == table.Notifications(f"{url}2", recipients=(mailbox,))
+    assert "s3cret" not in said

@@ -139,6 +139,8 @@ _OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {
     "create failovers": (Attributes("delete", OWN_GROUP, "replicas"),),
     "nodeusages": (Attributes("list", METRICS_GROUP, "nodes"),),
     "podusages": (Attributes("list", METRICS_GROUP, "pods"),),
+    # For the Secret kube-system/h9s-notify. A change also needs the right to write it.
+    **dict.fromkeys(("recipients", "recipientactions"), (Attributes("get", "", "secrets"),)),
     "savedlogs": (Attributes("get", "", "pods", "log"),),
     "history": (),
     # A section whose source the user may not read has only that problem.

@@ -20,6 +20,8 @@ kinds:
   PodUsage: The CPU and memory that the containers of a pod have used in the last hour.
   PodMetrics: The CPU and memory that the containers of a pod use now.
   SavedLog: The end of the log of a removed container, which its node keeps for a week.
+  Recipient: A mailbox, chat or webhook that gets the notifications, without its credentials.
+  RecipientAction: A request to add, test or remove a recipient of notifications.
   Replica: An apiserver as a member of Raft, with what it says of itself now.
   Revision: One transaction in the history. Select by the fields from, to, kind, name, author, all and status.
   Scale: The number of replicas of a workload.

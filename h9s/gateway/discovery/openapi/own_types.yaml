@@ -119,6 +119,26 @@ BackupRemoval:
   refusal: [string, "Why this cluster cannot remove the backup. Empty if it can."]
   lastComplete: [bool, "Whether it is this cluster's last complete backup on its target."]
 
+Recipient:
+  metadata: [meta.ObjectMeta, "Its name is the recipient's id."]
+  label: [string, "Its service, and an e-mail's address or the webhook's host."]
+  webhook: [bool, "Whether it is the webhook, which gets JSON."]
+  senders: ["[]string", "The servers that follow the present setting."]
+  failure: [string, "Why messages are waiting for it. Empty if none are."]
+
+RecipientAction:
+  metadata: [meta.ObjectMeta, "It needs no name."]
+  spec: [RecipientActionSpec, "What to do. The answer repeats only the action."]
+  status: [RecipientActionStatus, "The recipient that the action was about."]
+RecipientActionSpec:
+  action: [string, "Add, Test or Remove."]
+  recipient: [string, "For Test and Remove: the recipient's id."]
+  service: [string, "For Add: email, telegram, discord, ntfy, apprise or webhook."]
+  fields: ["{}string", "For Add: the fields of that service."]
+RecipientActionStatus:
+  recipient: [string, "Its id."]
+  label: [string, "What it is called."]
+
 SettingGroup:
   metadata: [meta.ObjectMeta, "The name is that of the section, such as network."]
   description: [string, "What the section is about."]

@@ -45,6 +45,7 @@ _BODIES: dict[str, dict[str, Any]] = {
     "Eviction": _NAMED,
     "Failover": {"spec": {"kill": "r1"}},
     "LocalSubjectAccessReview": {"spec": {**_ACCESS, "user": NAME}},
+    "RecipientAction": {"spec": {"action": "Test", "recipient": "none"}},
     "Scale": {**_NAMED, "spec": {"replicas": 3}},
     "SelfSubjectAccessReview": {"spec": _ACCESS},
     "SelfSubjectRulesReview": {"spec": {"namespace": NAMESPACE}},
@@ -67,6 +68,8 @@ _FAILURES = {
     # With resources it would never end.
     "changes.h9s.io": (400,),
     "nodes/proxy": (503, 405),
+    # No recipient is saved.
+    "recipientactions.h9s.io": (404,),
 }
 #: There is no replica or failover of the example's name, and this gateway kills no leader. The latest
 #: revision may be in another namespace.

@@ -4,19 +4,19 @@ import { h } from "../core/dom.js";
 import { select, text } from "./basics.js";
 
 /**
- * A text field that edits `values[key]`.
+ * A text field that edits `values[key]`. A `secret` one hides what is typed, and the browser does not fill it in.
  * @param {Child} label
  * @param {Fields} values
  * @param {string} key
- * @param {{hint?: Child, placeholder?: string, suggestions?: string[]}} options
+ * @param {{hint?: Child, placeholder?: string, suggestions?: string[], secret?: boolean}} options
  */
-export function textField(label, values, key, { hint, placeholder, suggestions } = {}) {
+export function textField(label, values, key, { hint, placeholder, suggestions, secret } = {}) {
   const id = `field-${key}`;
   const input = h("input", {
     id,
-    type: "text",
+    type: secret ? "password" : "text",
     autocapitalize: "off",
-    autocomplete: "off",
+    autocomplete: secret ? "new-password" : "off",
     spellcheck: "false",
     placeholder,
     list: suggestions && `${id}-suggestions`,

@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from itertools import pairwise
 
 from h9s._pb import config_pb2, coordination_pb2, meta_pb2
 from h9s.clock import LoopClock
@@ -30,7 +31,7 @@ class WatchedCluster:
         self.webhook_fails = self.webhook_hangs = False
         self.after_delivery = lambda: None
 
-    def start(self, send=None, *, observe=None, on_server=False):
+    def start(self, send=None, *, observe=None, on_server=False, longest_pause=0):
         config = ClientConfig(servers=self.cluster.servers, ca=b"", certificate=b"", key=b"")
         clock = LoopClock(asyncio.get_running_loop())
         notifier = Notifier(
@@ -39,7 +40,8 @@ class WatchedCluster:
             cluster="h9s",
             after=120,
             observe=observe or self.observe,
-            on_server=on_server,
+            defers_to_older=on_server,
+            longest_pause=longest_pause,
             send=send or self.send,
             warn=self.warnings.append,
         )
@@ -234,3 +236,24 @@ async def test_a_full_list_holds_back_workloads_but_not_nodes(world):
     world.start()
     assert await world.sent_within(150) == ["Node n1 is lost: it crashes"]
     assert world.warnings == ["3,601 problems are reported; further ones wait until some are resolved"]
+
+
+def test_a_failing_recipient_is_tried_less_and_less_often():
+    async def test():
+        world, attempts = WatchedCluster(), []
+
+        async def send(alerts):
+            attempts.append(asyncio.get_running_loop().time())
+            await world.send(alerts)
+
+        world.start(send, longest_pause=600)
+        world.problems, world.webhook_fails = {WEB: CRASHES._replace(is_final=True)}, True
+        assert await world.sent_within(2000) == []
+        pauses = [round(later - earlier, -1) for earlier, later in pairwise(attempts)]
+        assert pauses == [20, 40, 80, 160, 320, 600, 600]
+        world.webhook_fails = False
+        assert await world.sent_within(610) == [UNWELL]
+        world.problems = {}
+        assert await world.sent_within(45) == [WELL]
+
+    run_virtual(test)
