@@ -39,6 +39,7 @@ nav:
   - Guides:
       - guides/compose-on-three-machines.md
       - guides/from-compose.md
+      - guides/from-portainer-or-coolify.md
       - guides/from-swarm.md
       - guides/from-k3s.md
       - guides/one-to-three-machines.md
@@ -48,29 +49,29 @@ nav:
       - install/remote-access.md
       - install/hardware.md
       - install/systems.md
+      - install/proxmox-and-tailscale.md
       - install/clouds.md
-      - install/containers.md
-      - install/own-processes.md
       - install/local-cluster.md
+      - install/containers.md
       - install/uninstall.md
   - Compose stacks:
       - stacks/deploy.md
-      - stacks/check.md
-      - stacks/import.md
+      - stacks/hosts.md
+      - stacks/variables.md
       - stacks/updates.md
-      - stacks/rehearsals.md
       - stacks/history.md
       - stacks/checkpoints.md
-      - stacks/variables.md
-      - stacks/logs-and-commands.md
+      - stacks/rehearsals.md
       - stacks/data.md
       - stacks/host-folders.md
-      - stacks/hosts.md
       - stacks/networks.md
+      - stacks/git.md
       - stacks/traefik.md
       - stacks/docker-socket.md
-      - stacks/git.md
+      - stacks/check.md
+      - stacks/import.md
   - Applications:
+      - applications/manifests.md
       - applications/commands.md
       - applications/images.md
       - applications/configuration.md
@@ -89,27 +90,24 @@ nav:
       - web/stacks.md
       - web/storage-and-backups.md
   - Networking:
-      - networking/services.md
-      - networking/dns.md
-      - networking/load-balancers.md
       - networking/ingress.md
-      - networking/ingress-authentication.md
-      - networking/replacements.md
       - networking/certificates.md
+      - networking/ingress-authentication.md
+      - networking/services.md
+      - networking/load-balancers.md
+      - networking/replacements.md
       - networking/policies.md
-      - networking/between-machines.md
       - networking/firewalls.md
+      - networking/between-machines.md
   - Storage:
       - storage/volumes.md
       - storage/replicated-volumes.md
-      - storage/pools.md
       - storage/copy-files.md
       - storage/snapshots.md
       - storage/move-a-volume.md
+      - storage/pools.md
       - storage/network-shares.md
-      - storage/external-provisioners.md
       - storage/drbd.md
-      - storage/blackouts.md
       - storage/read-a-copy.md
   - Backups:
       - backups/create.md
@@ -120,56 +118,72 @@ nav:
   - Operate a cluster:
       - troubleshooting.md
       - operating/maintenance.md
-      - operating/health.md
-      - operating/settings.md
-      - operating/monitoring.md
       - operating/notifications.md
+      - operating/health.md
       - operating/machine-failure.md
-      - operating/bad-networks.md
-      - operating/hangs.md
+      - operating/blackouts.md
       - operating/reboots.md
-      - operating/drills.md
-      - operating/rebalancing.md
-      - operating/priorities.md
-      - operating/eviction.md
       - operating/upgrade.md
       - operating/os-upgrade.md
+      - operating/settings.md
+      - operating/monitoring.md
+      - operating/drills.md
+      - operating/eviction.md
       - operating/machine-changes.md
       - operating/recovery.md
       - operating/certificates.md
   - Security:
+      - security/passwords.md
       - security/users.md
-      - security/openid-connect.md
-      - security/identity-providers.md
       - security/roles.md
       - security/namespaces.md
-      - security/service-accounts.md
       - security/web-sessions.md
-      - security/audit-log.md
-      - security/limits.md
+      - security/service-accounts.md
+      - security/openid-connect.md
+      - security/identity-providers.md
   - Extend h9s:
       - extending/add-ons.md
       - extending/custom-resources.md
       - extending/admission.md
-      - extending/operators.md
       - extending/api.md
       - extending/python-client.md
   - Reference:
-      - reference/commands.md
-      - reference/settings.md
-      - reference/compose.md
-      - reference/fields.md
-      - reference/rest-api.md
-      - reference/api.md
-      - reference/events.md
-      - reference/metrics.md
-      - reference/limits.md
-      - reference/access.md
-      - reference/kubectl.md
-      - reference/conformance.md
-      - reference/glossary.md
+      - Commands and settings:
+          - reference/commands.md
+          - reference/settings.md
+          - reference/events.md
+          - reference/metrics.md
+          - reference/limits.md
+          - reference/glossary.md
+      - Stacks in detail:
+          - reference/compose.md
+          - reference/stacks.md
+          - reference/stack-updates.md
+          - reference/stack-volumes.md
+          - reference/traefik.md
+          - reference/git.md
+          - reference/check-and-import.md
+      - The cluster in detail:
+          - reference/installation.md
+          - reference/own-processes.md
+          - reference/applications.md
+          - reference/images.md
+          - reference/networking.md
+          - reference/storage.md
+          - reference/backups.md
+          - reference/operations.md
+          - reference/security.md
+      - APIs and compatibility:
+          - reference/fields.md
+          - reference/rest-api.md
+          - reference/api.md
+          - reference/extensions.md
+          - reference/access.md
+          - reference/kubectl.md
+          - reference/conformance.md
   - About h9s:
       - guarantees.md
       - performance.md
+  - For contributors:
       - architecture.md
       - contributing.md

@@ -5,7 +5,7 @@ carries its details to the component that records an event, and the event has th
 must expect to find none: events expire, and older versions write no details.
 
 The detail `fault` is the code of an error. `Details` has the details that events carry too. An error may have
-further ones, which docs/extending/python-client.md lists.
+further ones, which docs/reference/extensions.md lists.
 """
 
 from __future__ import annotations

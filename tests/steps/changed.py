@@ -178,6 +178,7 @@ AREAS_OF: Mapping[str, str] = {
     "docs/networking/firewalls.md": "machines firewalls",
     "docs/reference/access.md": "access",
     "docs/reference/kubectl.md": "kubernetes",
+    "docs/getting-started.md": "local",
     "docs/tour.md": "local",
     "scripts": "local",
     "scripts/_backups.sh": "backups",

@@ -284,7 +284,8 @@ AREAS = (
         "clusters of `h9s up`, and the tour",
         (
             Tests(
-                "e2e/test_tour.py e2e/test_up_and_down.py e2e/test_installed.py integration/cluster",
+                "e2e/test_tour.py e2e/test_getting_started.py e2e/test_up_and_down.py e2e/test_installed.py"
+                " integration/cluster",
                 processes=2,
             ),
         ),

@@ -42,6 +42,9 @@ export function confirmAction(options) {
 
 const errorNotice = (error) => notice("error", text(capitalized(error.message)));
 
+// In a long form, the error appears below the part that is visible.
+const showEnd = (element) => element.closest("form").lastElementChild.scrollIntoView({ block: "nearest" });
+
 function Confirmation({ title, body, label, danger, action, close, ...options }, signal) {
   const { isReady = () => true, failure = errorNotice, showsProgress = false, cancelLabel = () => "Cancel" } = options;
   let [isBusy, error, sentAt] = [false, null, 0];
@@ -68,7 +71,7 @@ function Confirmation({ title, body, label, danger, action, close, ...options },
       h("h2", null, text(title)),
       h("div", { class: "stack" }, body()),
       isBusy && !showsProgress && performance.now() - sentAt > NOTICE_DELAY_MS && waitingNotice(),
-      error && failure(error),
+      error && h("div", { key: "failure", class: "stack", ref: showEnd }, failure(error)),
       h(
         "div",
         { class: "row end" },

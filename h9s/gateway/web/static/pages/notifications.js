@@ -69,7 +69,7 @@ export default function Notifications(_, signal) {
   const buttons = (recipient) =>
     h(
       "div",
-      { class: "row end" },
+      { class: "row" },
       button("Test", { onclick: () => askTest(recipient) }),
       mayChange() && button("Remove", { icon: "trash", onclick: () => askRemoval(recipient, onchange) }),
     );
