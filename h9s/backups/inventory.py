@@ -219,7 +219,8 @@ class Inventory:
         elif wish or any(name in listed_volumes(pod, *backups.INCLUDED_VOLUMES) for pod, name in mounts):
             self._take_as_folder(part, volume, mounts, wish)
         else:
-            return f"{_location(volume.spec)}; the claim's annotation {backups.INCLUDE}=true includes it"
+            advice = f"to include it, give the claim the annotation {backups.INCLUDE}=true"
+            return f"{_location(volume.spec)}; {advice}"
         self.parts.append(part)
         return ""
 
@@ -259,7 +260,7 @@ class Inventory:
             )
             self.warnings += _annotation_warnings(pod)
             for volume in pod.spec.volumes:
-                title = f"volume {volume.name} of {_title(pod)}"
+                title = f"{_volume_title(pod, volume)} of {_title(pod)}"
                 if share := smb.share_of(volume).source:
                     yield f"{title}: SMB {share}; back it up on its server"
                     if volume.name in wanted:
@@ -267,9 +268,7 @@ class Inventory:
                 if volume.name in wanted:
                     self._add_folder(pod, volume)
                 elif _may_have_data(volume) and not self._claim_of_folder(pod, volume):
-                    annotation = f"{backups.INCLUDED_VOLUMES[0]}={_word(pod, volume)}"
-                    cure = f"the pod's annotation {annotation} includes it"
-                    yield f"{title}: {_location(_source_of(volume))}; {cure}"
+                    yield f"{title}: {_why_left_out(pod, volume)}"
 
     def _add_folder(self, pod: Pod, volume: Volume) -> None:
         """Add a part for a volume that its pod asks for, unless it is no folder, or another part has it."""
@@ -357,6 +356,24 @@ def _take_from_its_node(part: BackupPart, volume: PersistentVolume, wish: str) -
 def _may_have_data(volume: Volume) -> bool:
     """Return whether the volume is a folder in which a pod may keep data."""
     return volume.HasField("empty_dir") or volume.HasField("nfs") or may_hold_data(volume.host_path.path)
+
+
+def _volume_title(pod: Pod, volume: Volume) -> str:
+    """Return how messages name a pod's volume. A stack's volumes are named by their position, which the
+    Compose file does not show, so those go by their path in the container."""
+    mounts = (mount for container in pod.spec.containers for mount in container.volume_mounts)
+    path = next((mount.mount_path for mount in mounts if mount.name == volume.name), "")
+    if path and STACK_LABEL in pod.metadata.labels and _POSITION.fullmatch(volume.name):
+        return f"the volume at {path}"
+    return f"volume {volume.name}"
+
+
+def _why_left_out(pod: Pod, volume: Volume) -> str:
+    """Return what a folder is that its pod does not ask to back up, and how to ask if that is of use."""
+    if volume.empty_dir.medium == "Memory":
+        return "a tmpfs, whose files are only in memory"
+    annotation = f"{backups.INCLUDED_VOLUMES[0]}={_word(pod, volume)}"
+    return f"{_location(_source_of(volume))}; to include it, give the pod the annotation {annotation}"
 
 
 def _pod_spec(workload: CronJob | DaemonSet | Deployment | StatefulSet) -> PodSpec:

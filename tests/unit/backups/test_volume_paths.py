@@ -44,8 +44,16 @@ def test_a_path_means_the_same_when_a_mount_is_added(wish, above):
     ("mount", "advice"), [("/srv/notes:/data", "/srv/notes"), (":/data", "/data"), ("/a,b:/data", "/data")]
 )
 def test_the_advice_names_a_path_that_works(mount, advice):
-    assert f"backup-volumes={advice} includes it" in inventory(notes("", mount)).not_covered[0]
+    [line, *_] = inventory(notes("", mount)).not_covered
+    assert line.endswith(f"; to include it, give the pod the annotation h9s.io/backup-volumes={advice}")
     assert len(inventory(notes(advice, mount)).parts) == 1
+
+
+def test_a_stacks_tmpfs_is_named_as_its_compose_file_names_it_and_gets_no_advice():
+    pod = notes("", ":/cache")
+    pod.spec.volumes[0].empty_dir.medium = "Memory"
+    [line, *_] = inventory(pod).not_covered
+    assert line == "the volume at /cache of pod shop/notes: a tmpfs, whose files are only in memory"
 
 
 def test_a_position_still_acts_and_gets_a_warning():
