@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
-from h9s._pb.cluster_backups_pb2 import BackupJobRequest, BackupTarget, ClusterBackup
+from h9s._pb.cluster_backups_pb2 import BackupJobRequest, BackupTarget, BackupTargetSpec, ClusterBackup
 from h9s._pb.core_pb2 import Node
 from h9s.api.backups import backups
 from h9s.backups import append_only, records, schedule
@@ -30,7 +30,7 @@ from h9s.clock import now_timestamp
 from h9s.concurrency.bounded import gather_bounded
 from h9s.concurrency.named_tasks import Tasks
 from h9s.concurrency.time_limit import is_set_within
-from h9s.errors import DamagedError, H9sError, NotFoundError
+from h9s.errors import ConflictError, DamagedError, H9sError, NotFoundError
 from h9s.restic.credentials import CLUSTER
 from h9s.restic.failures import RemovalRefusedError
 from h9s.restic.repository import Repository, Snapshot
@@ -213,6 +213,7 @@ class Keeper:
         """
         target, clock = self.target, self._client.clock
         before = target.record.status
+        tested = target.settings_and_keys
         self._failed_nodes = {}
         if before.owner != self._owner:
             now = now_timestamp(clock)
@@ -229,9 +230,11 @@ class Keeper:
             if append_only.is_untried(target.record.spec, before):
                 failed_test = await append_only.try_to_delete(target, volumes)
         except (H9sError, OSError) as error:
+            await self._require_unchanged(tested)
             await self._note(phase=backups.FAILED, message=str(error))
             self._next_check = clock.monotonic() + _RETRY_SECONDS
         else:
+            await self._require_unchanged(tested)
             await self._note(
                 phase=backups.READY,
                 message="",
@@ -243,6 +246,14 @@ class Keeper:
             # returns, but nothing tells when a ready one is repaired, so the check is then repeated sooner.
             pause = _CHECK_SECONDS if all(self._failed_nodes.values()) else _RETRY_SECONDS
             self._next_check, self._may_clean_again = clock.monotonic() + pause, True
+
+    async def _require_unchanged(self, tested: tuple[BackupTargetSpec, dict[str, bytes]]) -> None:
+        """Raise ConflictError, and start the next round, if the target no longer has these settings and keys.
+        Whoever has changed them waits for a result, and must not get that of the earlier ones."""
+        await self.target.refresh()
+        if self.target.settings_and_keys != tested:
+            self.woken.set()
+            raise ConflictError("it was changed while it was tested, so it is tested again")
 
     async def _has_failed_node_changed(self) -> bool:
         """Return whether a node that could not open the target has returned, been upgraded or left since."""
@@ -266,7 +277,7 @@ class Keeper:
         count = len(schedule.expired(record.spec, own))
         if not count:
             return ""
-        cure = "to keep them, raise --keep-daily, --keep-weekly or --keep-monthly with `backup target set`"
+        cure = "to keep them, change how many daily, weekly or monthly backups the target keeps"
         return (
             f"retention does not keep {count} of its backups, which go after the next scheduled one: {cure}"
         )

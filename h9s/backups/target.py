@@ -18,7 +18,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
-from h9s._pb.cluster_backups_pb2 import BackupJobRequest, BackupJobResponse, BackupTarget, ClusterBackup
+from h9s._pb.cluster_backups_pb2 import (
+    BackupJobRequest,
+    BackupJobResponse,
+    BackupTarget,
+    BackupTargetSpec,
+    ClusterBackup,
+)
 from h9s._pb.cluster_backups_pb2_grpc import BackupJobsStub
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node
@@ -90,6 +96,11 @@ class Target:
         self.record = await self.client.get(BackupTarget, name)
         secret, _ = await self.client.look_up(Secret, backups.secret_name(name), backups.NAMESPACE)
         self._data = dict(secret.data) if secret else {}
+
+    @property
+    def settings_and_keys(self) -> tuple[BackupTargetSpec, dict[str, bytes]]:
+        """What the target is opened with, as of the last `refresh`."""
+        return self.record.spec, self._data
 
     async def open(self, *, may_create: bool) -> None:
         """Open the repository of the cluster with the user's password, and derive the nodes' password.
