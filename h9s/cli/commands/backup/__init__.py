@@ -18,11 +18,14 @@ from h9s.api.backups import backups
 from h9s.api.backups.backup_removal import removal_of
 from h9s.cli.commands.backup import views
 from h9s.cli.commands.backup.restore import restore_command
-from h9s.cli.commands.backup.target import keys_of, target_command
+from h9s.cli.commands.backup.target import target_command
 from h9s.cli.commands.backup.waiting import until
+from h9s.cli.errors import print_warning
+from h9s.cli.interruptions import if_interrupted
 from h9s.cli.options import group, pass_session
 from h9s.cli.session import Session
 from h9s.client import operations
+from h9s.client.cluster.backup_target_actions import keys_of
 from h9s.client.objects.updates import read_merge_write
 from h9s.errors import CommandError, UsageError
 from h9s.restic.credentials import access_to
@@ -54,6 +57,7 @@ def create(session: Session, name: str | None, target: str) -> None:
     default NAME contains the current time in UTC.
     """
     name = name or time.strftime("manual-%Y%m%d-%H%M%S", time.gmtime(session.now))
+    choice = f" --target {target}" if target else ""
 
     async def make(client: Client) -> ClusterBackup:
         names = [each.metadata.name for each in (await client.list(BackupTarget)).items]
@@ -62,20 +66,36 @@ def create(session: Session, name: str | None, target: str) -> None:
         must_choose = bool(target) or len(names) > 1
         if must_choose and target not in names:
             raise UsageError(f"--target must be one of {', '.join(names)}")
-        old, _ = await client.look_up(ClusterBackup, name)
-        if old is not None and old.status.phase == backups.FAILED:
-            # A failed backup gives up its name, so that the same command can be repeated.
-            await client.commit([operations.delete_unchanged(old)])
-        backup = ClusterBackup(
-            metadata=ObjectMeta(name=name), spec=ClusterBackupSpec(target_name=target or names[0])
-        )
-        return await until(client, await client.create(backup), lambda it: not backups.is_unfinished(it))
+        backup = await _start_or_join(client, name, target or names[0])
+        with if_interrupted(
+            f"the backup goes on: wait for it with `howbectl backup create {name}{choice}`, or cancel it "
+            f"with `howbectl backup rm {name}`"
+        ):
+            return await until(client, backup, lambda it: not backups.is_unfinished(it))
 
     made = session.run(make)
     # `snapshot` is empty if the backup has not stored the cluster's objects on the target.
     _show(views.description(made, session.now) if made.status.snapshot else ())
     if problem := backups.problem_of(made):
         raise CommandError(printable(problem))
+
+
+async def _start_or_join(client: Client, name: str, target: str) -> ClusterBackup:
+    """Start a backup, or return the one of this name that is being made on the same target. Raises
+    CommandError if another backup has the name."""
+    old, _ = await client.look_up(ClusterBackup, name)
+    if old is not None:
+        if backups.is_unfinished(old) and old.spec.target_name == target and not old.spec.remove:
+            print_warning(f"backup {name} is already under way, so this command waits for that one")
+            return old
+        if old.status.phase != backups.FAILED:
+            raise CommandError(
+                f"backup {name} already exists: see `howbectl backup describe {name}`, or choose another name"
+            )
+        # A failed backup gives up its name, so that the same command can be repeated.
+        await client.commit([operations.delete_unchanged(old)])
+    spec = ClusterBackupSpec(target_name=target)
+    return await client.create(ClusterBackup(metadata=ObjectMeta(name=name), spec=spec))
 
 
 @backup_command.command("ls")
@@ -118,7 +138,10 @@ def verify(session: Session, name: str) -> None:
     async def try_it(client: Client) -> ClusterBackup:
         # Raising `spec.trial` asks for a trial restore. The status repeats the number with the result.
         asked = await _ask(client, name, lambda spec: ClusterBackupSpec(trial=spec.trial + 1))
-        return await until(client, asked, lambda it: it.status.trial.number >= asked.spec.trial)
+        with if_interrupted(
+            f"the trial restore goes on, and changes no data: see `howbectl backup describe {name}`"
+        ):
+            return await until(client, asked, lambda it: it.status.trial.number >= asked.spec.trial)
 
     tried = session.run(try_it)
     if not tried.status.trial.problem:
@@ -178,20 +201,26 @@ def remove(session: Session, name: str, force: bool) -> None:
         if removal.is_last_complete and not force:
             raise CommandError(f"{name} is the last complete backup: make another one first, or add --force")
         await _ask(client, name, lambda _: ClusterBackupSpec(remove=True))
-        while (left := (await client.look_up(ClusterBackup, name))[0]) is not None:
-            # A running backup may have stored its objects since the check above. An append-only target then
-            # keeps it, and waiting would not end.
-            if problem := backups.removal_problem(left, target):
-                raise CommandError(f"it was finished meanwhile, and {problem}")
-            await asyncio.sleep(_POLL_SECONDS)
-            if problem := (await client.get(BackupTarget, backup.spec.target_name)).status.cleanup_problem:
-                raise CommandError(
-                    f"{printable(problem)}. The removal is retried every hour, or when you run "
-                    "`howbectl backup target set`"
-                )
+        with if_interrupted("the removal goes on, and cannot be cancelled: see `howbectl backup ls`"):
+            await _until_removed(client, name, target)
 
     session.run(delete)
     click.echo(f"backup {name} removed")
+
+
+async def _until_removed(client: Client, name: str, target: BackupTarget) -> None:
+    """Wait until the coordinator has removed the backup. Raises CommandError if it cannot."""
+    while (left := (await client.look_up(ClusterBackup, name))[0]) is not None:
+        # A running backup may have stored its objects since its removal was decided. An append-only target
+        # then keeps it, and waiting would not end.
+        if problem := backups.removal_problem(left, target):
+            raise CommandError(f"it was finished meanwhile, and {problem}")
+        await asyncio.sleep(_POLL_SECONDS)
+        if problem := (await client.get(BackupTarget, target.metadata.name)).status.cleanup_problem:
+            raise CommandError(
+                f"{printable(problem)}. The removal is retried every hour, or when you run "
+                "`howbectl backup target set`"
+            )
 
 
 async def _ask(

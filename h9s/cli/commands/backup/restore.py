@@ -2,7 +2,7 @@
 
 The command creates an unconfirmed BackupRestore. The coordinator, which is the server that runs backups,
 writes its plan into the status. The command prints that plan, confirms the restore, waits for its end, and
-deletes the object.
+deletes the object. Ctrl-C deletes a restore that is not confirmed yet, and lets a confirmed one go on.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -19,6 +19,8 @@ from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupRestoreSpec, Cluste
 from h9s.api.backups import backups, restore_steps
 from h9s.cli.commands.backup.waiting import until
 from h9s.cli.completion import complete_nodes
+from h9s.cli.errors import print_warning
+from h9s.cli.interruptions import if_interrupted
 from h9s.cli.options import command, pass_session
 from h9s.cli.session import Session
 from h9s.client.cluster.releases import require_supported_server
@@ -30,6 +32,7 @@ if TYPE_CHECKING:
     from h9s.client.client import Client
 
 _ENDS = (backups.SUCCEEDED, backups.FAILED)
+_NOT_BEGUN = "the restore is cancelled, and nothing was changed"
 
 
 @command("restore")
@@ -89,7 +92,14 @@ def restore_command(
     objection = _objection(proposed)
     asks = replace and not yes and sys.stdin.isatty()
     stops = proposed.status.phase == backups.FAILED or bool(objection) or dry_run
-    goes_on = not stops and (not asks or click.confirm(_question(steps)))
+    try:
+        goes_on = not stops and (not asks or click.confirm(_question(steps)))
+    except click.Abort:
+        session.run(lambda client: _delete(client, proposed), runner)
+        # The first line break ends the line of the question.
+        click.echo(err=True)
+        print_warning(f"interrupted; {_NOT_BEGUN}")
+        raise
     ended = session.run(lambda client: _finish(client, proposed, goes_on=goes_on), runner)
     printed = {step.text for step in steps}
     for step in restore_steps.steps_of(ended.status):
@@ -169,7 +179,8 @@ async def _propose_restore(client: Client, spec: BackupRestoreSpec, *, joins_run
                 spec.node_name or spec.storage_class_name
             )
             if is_same and other.status.phase not in _ENDS:
-                return await until(client, other, lambda it: it.status.phase)
+                with _going_on(other):
+                    return await until(client, other, lambda it: it.status.phase)
             if other.status.phase not in _ENDS:
                 raise CommandError(
                     f"backuprestore/{other.metadata.name} is under way: wait for it, or delete it"
@@ -180,17 +191,36 @@ async def _propose_restore(client: Client, spec: BackupRestoreSpec, *, joins_run
             await client.delete(BackupRestore, other.metadata.name)
     restore = BackupRestore(spec=spec)
     restore.metadata.generate_name = "restore-"
-    return await until(client, await client.create(restore), lambda it: it.status.phase)
+    created = await client.create(restore)
+    with if_interrupted(_NOT_BEGUN):
+        try:
+            return await until(client, created, lambda it: it.status.phase)
+        except asyncio.CancelledError:
+            await _delete(client, created)
+            raise
 
 
 async def _finish(client: Client, restore: BackupRestore, *, goes_on: bool) -> BackupRestore:
     """Confirm the restore and wait for its end if `goes_on` is set. Then delete the object, and return its
     last state."""
     if goes_on:
-        if not restore.spec.confirmed:
-            restore.spec.confirmed = True
-            await client.update(restore)
-        restore = await until(client, restore, lambda it: it.status.phase in _ENDS)
+        with _going_on(restore):
+            if not restore.spec.confirmed:
+                restore.spec.confirmed = True
+                await client.update(restore)
+            restore = await until(client, restore, lambda it: it.status.phase in _ENDS)
+    await _delete(client, restore)
+    return restore
+
+
+def _going_on(restore: BackupRestore) -> AbstractContextManager[None]:
+    name = restore.metadata.name
+    return if_interrupted(
+        f"the restore goes on: follow it with `howbectl get backuprestore {name} --watch`, or cancel it with "
+        f"`howbectl delete backuprestore {name}`"
+    )
+
+
+async def _delete(client: Client, restore: BackupRestore) -> None:
     with suppress(NotFoundError):
         await client.delete(BackupRestore, restore.metadata.name, uid=restore.metadata.uid)
-    return restore

@@ -12,6 +12,7 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks.stack_volumes import IS_COPY
 from h9s.api.volumes import host_folders, snapshot_groups, snapshots, storage
 from h9s.api.volumes.snapshot_groups import KEPT_FOR, MAX_CLAIMS, REQUIRE
+from h9s.cli.commands.volume.snapshot_requests import going_on
 from h9s.cli.errors import print_warning
 from h9s.cli.stacks.checkpoints import print_kept_claims
 from h9s.client.objects.following import follow
@@ -45,9 +46,11 @@ async def take_group(client: Client, namespace: str, name: str, selector: str, n
     if len(wanted.spec.claims) > MAX_CLAIMS:
         raise CommandError(f"one snapshot has at most {MAX_CLAIMS} volumes: choose some with --selector")
     try:
-        group = await follow(client, await client.create(wanted), snapshots.is_over)
+        created = await client.create(wanted)
     except AlreadyExistsError as error:
         raise CommandError(f"snapshot group {name!r} exists already") from error
+    with going_on(created):
+        group = await follow(client, created, snapshots.is_over)
     if group.status.phase == snapshots.FAILED:
         with suppress(NotFoundError):
             await client.delete(SnapshotGroup, name, namespace, uid=group.metadata.uid)
@@ -78,7 +81,9 @@ async def restore_group(client: Client, namespace: str, name: str) -> None:
     wanted = GroupRestore()
     wanted.metadata.namespace, wanted.metadata.generate_name = namespace, "restore-"
     wanted.spec.group_name = name
-    done = await wait_for_restore(client, await client.create(wanted))
+    created = await client.create(wanted)
+    with going_on(created):
+        done = await wait_for_restore(client, created)
     for claim in done.status.claims:
         click.echo(f"persistentvolumeclaim/{claim.name} restored to {time_of(group) or name}")
         if claim.warning:

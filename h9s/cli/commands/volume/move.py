@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 import click
 
@@ -11,7 +12,7 @@ from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.volumes import host_folders, snapshots
-from h9s.cli.commands.volume.snapshot_requests import carry_out
+from h9s.cli.commands.volume.snapshot_requests import wait_for_end
 from h9s.cli.errors import confirm, print_warning
 from h9s.cli.session import Session
 from h9s.client import operations
@@ -19,6 +20,9 @@ from h9s.client.cluster.releases import require_upgraded_servers
 from h9s.client.objects.served_objects import get_object
 from h9s.errors import CommandError, NotFoundError
 from h9s.syntax.control_characters import printable
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
 
 _STEPS = {
     snapshots.MEASURING: "measuring its files",
@@ -65,8 +69,11 @@ def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool, yes: b
         # Keep the last phase for the next call, and the generated name for a Ctrl-C.
         request.CopyFrom(now)
 
+    async def move(client: Client) -> ClaimRestore:
+        return await wait_for_end(client, await client.create(request), show)
+
     try:
-        status = session.run(lambda client: carry_out(client, request, show)).status
+        status = session.run(move).status
     except KeyboardInterrupt:
         if request.metadata.name:
             with suppress(NotFoundError):

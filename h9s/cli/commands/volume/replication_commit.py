@@ -4,6 +4,7 @@ out."""
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -17,6 +18,7 @@ from h9s.api.volumes.last_copies import ready_names
 from h9s.api.volumes.replication import is_proven
 from h9s.cli.commands.volume.replication_changes import RecordChange, RecordChanges, promotions
 from h9s.cli.commands.volume.views import bound_volume
+from h9s.cli.interruptions import if_interrupted
 from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first, waiting_for
@@ -147,7 +149,8 @@ def wait_until_mounted(session: Session, promoted: ReplicatedVolume, timeout: fl
         # that too.
         return is_proven(own) and own.report.mounted
 
-    _wait(session, promoted, is_mounted, f"{node} to mount the promoted copy", timeout)
+    with _going_on("the promotion", promoted):
+        _wait(session, promoted, is_mounted, f"{node} to mount the promoted copy", timeout)
 
 
 def wait_until_compared(session: Session, asked: ReplicatedVolume, timeout: float) -> ReplicatedVolume:
@@ -161,8 +164,14 @@ def wait_until_compared(session: Session, asked: ReplicatedVolume, timeout: floa
             raise CommandError(f"the comparison is put off until both copies are current: {status.message}")
         return is_done
 
-    # The text is for the error after a timeout, which ends the waiting but not the comparison.
-    return _wait(session, asked, is_compared, "the comparison, which goes on", timeout)
+    with _going_on("the comparison", asked):
+        # The text is for the error after a timeout, which ends the waiting but not the comparison.
+        return _wait(session, asked, is_compared, "the comparison, which goes on", timeout)
+
+
+def _going_on(work: str, record: ReplicatedVolume) -> AbstractContextManager[None]:
+    command = f"howbectl volume describe {record.spec.claim_name} -n {record.spec.claim_namespace}"
+    return if_interrupted(f"{work} goes on, and cannot be cancelled: see `{command}`")
 
 
 def _wait(
