@@ -13,7 +13,7 @@ from tests.backup_targets import PASSWORD, plain_restic, quick_target
 from tests.waiting import block_until
 from tests.web.locators import PHONE, act, confirm, row
 from tests.web.support import Document, check_accessibility, manifest
-from tests.web.volumes import fact, needs_root, note_of, own_objects, used_claim
+from tests.web.volumes import fact, needs_root, new_claim, note_of, own_objects, used_claim
 
 pytestmark = needs_root
 
@@ -221,3 +221,22 @@ def test_a_backup_is_deleted_from_its_target_unless_that_is_append_only(page, ap
     confirm(dialog)
     expect(page.get_by_text("This ClusterBackup has been deleted")).to_be_visible()
     assert not stored()
+
+
+def test_the_name_of_a_stack_is_enough_to_restore_it(page, api, namespace, target):
+    labels = {"h9s.io/stack": "Old_Wiki"}
+    api.create(new_claim("data") | {"metadata": {"name": "data", "labels": labels}}, namespace)
+    lost = api.create(manifest("v1", "ConfigMap", "lost", metadata={"labels": labels}), namespace)
+    back_up(page, "monday")
+    api.delete(lost)
+    dialog = act(page, "Restore")
+    dialog.get_by_role("combobox", name="What to restore").select_option("stack")
+    dialog.get_by_label("Stack", exact=True).fill("Gone_Shop")
+    expect(dialog.get_by_label("Namespace", exact=True)).to_have_attribute("placeholder", "gone-shop")
+    dialog.get_by_label("Stack", exact=True).fill("Old_Wiki")
+    dialog.get_by_role("combobox", name="If something exists").select_option("Keep")
+    plan = show_plan(page)
+    expect(plan).to_contain_text(f"Stack Old_Wiki in {namespace}")
+    confirm(plan)
+    expect(state(page)).to_have_text("Succeeded")
+    assert api.get(lost)

@@ -3,7 +3,7 @@
 import { healthOf } from "../cluster/health.js";
 import { may } from "../cluster/permissions.js";
 import { RESOURCES, objectHref } from "../cluster/resources.js";
-import { cluster } from "../cluster/state.js";
+import { STACK_LABEL, cluster } from "../cluster/state.js";
 import { button, notice, text } from "../components/basics.js";
 import { nameConfirmation, selectField, textField } from "../components/fields.js";
 import { confirmAction, toast } from "../components/overlays.js";
@@ -11,6 +11,7 @@ import { h, useStyles } from "../core/dom.js";
 import { capitalized, dateTime } from "../core/format.js";
 import { navigate, route } from "../core/router.js";
 import { Target } from "../object/actions/target.js";
+import { STACK_KINDS } from "../stacks/api.js";
 import { create, sentence } from "../storage/forms.js";
 import { isClaim, storedParts } from "./parts.js";
 import { stepsOf, wouldReplace } from "./previous-release.js";
@@ -56,6 +57,29 @@ export function stepList(steps) {
   return h("ul", { class: "backup-lines", "aria-label": "Steps" }, ordered.map(item));
 }
 
+/** The objects that belong to a stack now, as `{stack, namespace}`. */
+const stackMembers = () =>
+  STACK_KINDS.flatMap((kind) => cluster.all(kind))
+    .map(({ metadata }) => ({ stack: metadata.labels?.[STACK_LABEL], namespace: metadata.namespace }))
+    .filter((each) => each.stack);
+
+/**
+ * The namespace in which a stack runs. If the stack is gone, it is the one that is named after it, as for howbectl.
+ * If several namespaces have such a stack, the result is "", because the user has to choose.
+ */
+function namespaceOfStack(stack) {
+  const members = stackMembers().filter((each) => each.stack === stack);
+  const namespaces = [...new Set(members.map((each) => each.namespace))];
+  if (namespaces.length > 1) return "";
+  return (
+    namespaces[0] ??
+    stack
+      .toLowerCase()
+      .replace(/[^a-z0-9]/g, "-")
+      .replace(/^-+|-+$/g, "")
+  );
+}
+
 /** Ask what to restore, and then show the plan. `given`: the first values of the form. */
 export function askRestore(backup, given = {}) {
   const values = { scope: "", namespace: route.params.namespace ?? "", name: "", existing: "", copyTo: "", ...given };
@@ -65,6 +89,9 @@ export function askRestore(backup, given = {}) {
     ...parts.map((each) => each.namespace),
     ...cluster.all("Namespace").map((each) => each.metadata.name),
   ];
+  const isStack = () => values.scope === "stack";
+  const defaultNamespace = () => (isStack() ? namespaceOfStack(values.name.trim()) : "");
+  const namespace = () => values.namespace.trim() || defaultNamespace();
   const body = () => [
     h(
       "p",
@@ -72,8 +99,12 @@ export function askRestore(backup, given = {}) {
       `This backup is from ${dateTime(backup.status.startTime)}. Nothing changes until you have confirmed the plan.`,
     ),
     selectField("What to restore", values, "scope", SCOPES),
-    textField("Namespace", values, "namespace", { suggestions: namespaces }),
-    values.scope === "stack" && textField("Stack", values, "name"),
+    isStack() && textField("Stack", values, "name", { suggestions: stackMembers().map((each) => each.stack) }),
+    textField("Namespace", values, "namespace", {
+      suggestions: namespaces,
+      placeholder: defaultNamespace(),
+      hint: isStack() && "This is needed only if the field does not show the stack's namespace.",
+    }),
     values.scope === "claimName" && textField("Claim", values, "name", { suggestions: claims() }),
     textField("Restore as a copy in this namespace", values, "copyTo", {
       hint: "This is optional. A copy leaves the original as it is.",
@@ -83,7 +114,7 @@ export function askRestore(backup, given = {}) {
   async function action() {
     const spec = {
       backupName: backup.metadata.name,
-      namespace: values.namespace.trim(),
+      namespace: namespace(),
       copyTo: values.copyTo.trim(),
       existing: values.existing,
       ...(values.scope && { [values.scope]: values.name.trim() }),
@@ -91,7 +122,7 @@ export function askRestore(backup, given = {}) {
     showPlan(await create("BackupRestore", { generateName: "restore-" }, spec), () => askRestore(backup, values));
   }
   // An empty namespace or name would widen the restore.
-  const isReady = () => Boolean(values.namespace.trim() && (!values.scope || values.name.trim()));
+  const isReady = () => Boolean(namespace() && (!values.scope || values.name.trim()));
   confirmAction({ title: `Restore from ${backup.metadata.name}`, label: "Show the plan", body, action, isReady });
 }
 
