@@ -41,9 +41,14 @@ function ages(targets) {
 
 const isOwnPage = () => route.segments[0] === "backups";
 
+const whereToAdd = () =>
+  isOwnPage()
+    ? "An administrator can add one on this page."
+    : ["An administrator can add one under ", h("a", { href: href("/backups") }, "Backups"), "."];
+
 const withoutTarget = () => [
   h("p", { class: "strong" }, "Nothing is backed up, because there is no backup target."),
-  h("p", { class: "muted" }, "Add one with ", h("code", null, "howbectl backup target add"), "."),
+  h("p", { class: "muted" }, "A target is S3 storage, an SFTP or REST server, or a shared folder. ", whereToAdd()),
 ];
 
 /** Shows nothing to a user who may not list backup targets. */

@@ -5,6 +5,7 @@ import { scheduleOf } from "../backups/cards.js";
 import { isForeign, newestFirst, storedParts, totalBytes } from "../backups/parts.js";
 import { scopeOf } from "../backups/restore.js";
 import BackupSummary from "../backups/summary.js";
+import { addTargetButton } from "../backups/target-actions.js";
 import { cluster } from "../cluster/state.js";
 import { age, pageHeader, text } from "../components/basics.js";
 import { h } from "../core/dom.js";
@@ -70,7 +71,12 @@ export default function Backups() {
     h(
       "div",
       { class: "stack" },
-      pageHeader("Backups", "A backup holds the objects, keys and volumes of the whole cluster.", backUpButton()),
+      pageHeader(
+        "Backups",
+        "A backup holds the objects, keys and volumes of the whole cluster.",
+        addTargetButton(!cluster.all("BackupTarget").length),
+        backUpButton(),
+      ),
       h(BackupSummary),
       // The summary says what to do if there is no target.
       (cluster.isForbidden("BackupTarget") || KINDS.some((kind) => cluster.all(kind).length)) && list(),
