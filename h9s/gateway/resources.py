@@ -131,6 +131,7 @@ OWN_RESOURCES: tuple[Resource, ...] = (
     Resource(OWN_VERSION, "Drain", "drains", False, ("create",)),
     Resource(OWN_VERSION, "Failover", "failovers", False, ("create", "get", "list")),
     Resource(OWN_VERSION, "BackupRemoval", "backupremovals", False, ("get",)),
+    Resource(OWN_VERSION, "BackupTargetAction", "backuptargetactions", False, ("create",)),
     Resource(OWN_VERSION, "Plan", "plans", False, ("get",)),
     Resource(OWN_VERSION, "Replica", "replicas", False, ("get", "list")),
     Resource(OWN_VERSION, "NodeUsage", "nodeusages", False, ("get", "list")),

@@ -48,10 +48,17 @@ _CAUSES: tuple[tuple[str, type[H9sError], str, Details], ...] = (
     ),
     (r"repository is already locked", ConflictError, "the target is locked", UNUSABLE),
     (r"^subprocess ssh: (?!warning)", RefusedError, "ssh has failed", UNUSABLE),
+    # restic sometimes ends before it has passed on what ssh said.
+    (
+        r"unable to start the sftp session",
+        RefusedError,
+        "ssh has failed: check the server, the user, the private key and the host key",
+        UNUSABLE,
+    ),
     (
         r"x509: certificate signed by unknown authority",
         RefusedError,
-        "the target is not trusted: provide its CA certificate with --ca-file",
+        "the target is not trusted: provide its CA certificate (in a command, with --ca-file)",
         UNUSABLE,
     ),
     (rf"^Remove\(<(?!lock).*({_DENIED})", RemovalRefusedError, "the target refuses to delete", NO_DETAILS),

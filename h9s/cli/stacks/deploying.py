@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -16,6 +14,7 @@ from h9s.api.managed_fields.steps import Step
 from h9s.api.stacks import stack_volumes
 from h9s.api.volumes import snapshot_groups
 from h9s.cli.errors import print_warning
+from h9s.cli.interruptions import if_interrupted
 from h9s.cli.plans import Question
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.reporter import TerminalReporter
@@ -68,7 +67,7 @@ async def run_deploy(client: Client, request: DeployRequest, output: Output) -> 
     if output.question is not None:
         return await output.question.answer(client, planned_steps)
     history = f"`howbectl stack history {stack.arguments}`"
-    with showing_last_lines(), _if_interrupted(f"the deploy is cancelled, unless {history} already shows it"):
+    with showing_last_lines(), if_interrupted(f"the deploy is cancelled, unless {history} already shows it"):
         result = await run(request)
     if request.rehearse_only:
         return 0
@@ -79,19 +78,9 @@ async def run_deploy(client: Client, request: DeployRequest, output: Output) -> 
             f"services that the files do not have stay without --prune: {', '.join(result.orphans)}"
         )
     if not (request.dry_run or output.detach):
-        with _if_interrupted(f"the update goes on: see `howbectl stack ps {stack.arguments}`"):
+        with if_interrupted(f"the update goes on: see `howbectl stack ps {stack.arguments}`"):
             await _wait(client, stack, result, output)
     return 0
-
-
-@contextmanager
-def _if_interrupted(consequence: str) -> Iterator[None]:
-    """Say what becomes of the deploy if the user presses Ctrl-C during the block."""
-    try:
-        yield
-    except (asyncio.CancelledError, KeyboardInterrupt):
-        print_warning(f"interrupted; {consequence}")
-        raise
 
 
 def _print_result(request: DeployRequest, result: DeployResult) -> None:

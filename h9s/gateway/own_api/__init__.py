@@ -61,6 +61,7 @@ def handlers(
     stacks = partial(_stacks, definitions=definitions, workers=workers, pushes=pushes, answers=answers)
     return {
         "BackupRemoval": backup_removals.serve,
+        "BackupTargetAction": partial(_act_on_backup_target, answers=answers),
         "Change": partial(changes.serve, cache=cache, own_client=own_client, clock=clock, shared=Shared()),
         "Diagnosis": diagnoses.serve,
         "Drain": partial(drains.serve, clock=clock),
@@ -81,6 +82,14 @@ def handlers(
         ),
         "Undo": serve_undo,
     }
+
+
+async def _act_on_backup_target(request: ApiRequest, *, answers: UpdateAnswers) -> web.StreamResponse:
+    # The module is imported at its first use, as in `_stacks`.
+    await load_modules("h9s.gateway.own_api.backup_target_actions")
+    from h9s.gateway.own_api import backup_target_actions
+
+    return await backup_target_actions.serve(request, answers=answers)
 
 
 async def _stacks(

@@ -129,6 +129,11 @@ _OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {
         Attributes("get", OWN_GROUP, "backuptargets"),
         Attributes("list", OWN_GROUP, "clusterbackups"),
     ),
+    # For Remove. Add and Test need more, as docs/reference/api.md says.
+    "backuptargetactions": (
+        Attributes("get", "", "secrets"),
+        Attributes("delete", OWN_GROUP, "backuptargets"),
+    ),
     # For a node without pods. Each pod also needs `create` on pods/eviction.
     "drains": (
         Attributes("get", "", "nodes"),

@@ -15,6 +15,7 @@ kinds:
   LocalSubjectAccessReview: Asks whether a user may do one thing in this namespace.
   NodeMetrics: The CPU and memory that a machine uses now.
   BackupRemoval: Whether and how a backup can be removed.
+  BackupTargetAction: A request to add, test or remove a backup target, together with its credentials.
   Diagnosis: Why an object or a stack is unhealthy, and what to do next.
   NodeUsage: The CPU and memory that a node's machine has used in the last hour.
   PodUsage: The CPU and memory that the containers of a pod have used in the last hour.

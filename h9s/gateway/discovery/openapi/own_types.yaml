@@ -119,6 +119,19 @@ BackupRemoval:
   refusal: [string, "Why this cluster cannot remove the backup. Empty if it can."]
   lastComplete: [bool, "Whether it is this cluster's last complete backup on its target."]
 
+BackupTargetAction:
+  metadata: [meta.ObjectMeta, "It needs no name."]
+  spec: [BackupTargetActionSpec, "What to do, and to which target."]
+  status: [BackupTargetActionStatus, "After Add and Test: what the test has found."]
+BackupTargetActionSpec:
+  action: [string, "Add, Test or Remove."]
+  name: [string, "The name of the target."]
+  settings: [meta.RawExtension, "For Add: the spec of the BackupTarget."]
+  credentials: ["{}string", "For Add and Test: password, ssh-key, known-hosts, ca.crt, and variables such as AWS_ACCESS_KEY_ID. They are kept only if the test passes."]
+BackupTargetActionStatus:
+  warnings: ["[]string", "What else to know, such as which nodes cannot use the target."]
+  backups: [int32, "How many backups the target has."]
+
 SettingGroup:
   metadata: [meta.ObjectMeta, "The name is that of the section, such as network."]
   description: [string, "What the section is about."]

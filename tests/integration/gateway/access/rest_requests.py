@@ -40,6 +40,7 @@ _ACCESS = {"resourceAttributes": {"verb": "get", "resource": "pods", "namespace"
 _DEPLOYMENT = {**DEPLOYMENT, "metadata": {"name": "new", "namespace": NAMESPACE}}
 #: By kind, for what is not stored.
 _BODIES: dict[str, dict[str, Any]] = {
+    "BackupTargetAction": {"spec": {"action": "Remove", "name": NAME}},
     "Binding": {**_NAMED, "target": {"name": NAME}},
     "Drain": {"spec": {"node": NAME}},
     "Eviction": _NAMED,

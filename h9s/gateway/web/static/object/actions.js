@@ -1,6 +1,7 @@
 // What the user may do to an object: the first actions as buttons, the others in a menu.
 
 import { removeBackup, restore, verify } from "../backups/actions.js";
+import { changeTargetCredentials, changeTargetSettings, removeTarget, testTarget } from "../backups/target-actions.js";
 import { cluster } from "../cluster/state.js";
 import { button } from "../components/basics.js";
 import { icon } from "../components/icons.js";
@@ -37,6 +38,10 @@ const ACTIONS = [
   restore,
   verify,
   removeBackup,
+  changeTargetSettings,
+  changeTargetCredentials,
+  testTarget,
+  removeTarget,
   deletion,
 ];
 const MOST_BUTTONS = 3;

@@ -126,7 +126,7 @@ async function create(path, body, { dryRun, signal, progress }) {
 }
 
 /** Return the created object, and pass on to `progress` what the gateway says until then. Throws ApiError. */
-async function createWithProgress(path, body, progress) {
+export async function createWithProgress(path, body, progress) {
   const silence = new AbortController();
   const signal = AbortSignal.any([progress.signal, silence.signal]);
   let timer;

@@ -30,8 +30,8 @@ export function deletion(target) {
   const isPermanent =
     (target.is("Namespace") && SYSTEM_NAMESPACES.includes(target.name)) ||
     target.resource.name === "clusternetworks.h9s.io";
-  // A backup has an action of its own, which deletes its data too.
-  if (isPermanent || target.is("ClusterBackup") || !target.may("delete")) return null;
+  // A backup and a target have actions of their own, which also delete the data or the credentials.
+  if (isPermanent || target.is("ClusterBackup", "BackupTarget") || !target.may("delete")) return null;
   return { label: "Delete", icon: "trash", isDangerous: true, run: () => ask(target) };
 }
 
@@ -122,8 +122,6 @@ function remarks(target, users) {
       (losesData(object)
         ? "Its data is deleted for good."
         : "Its data stays on the node's disk, without a volume that leads to it."),
-    target.is("BackupTarget") &&
-      `No more backups are made to this target. Its backups stay where they are, but cannot be restored until you add it again. Its password stays in the Secret h9s-system/backup-target-${name}.`,
     target.is("BackupRestore") &&
       (object.spec.confirmed && !["Succeeded", "Failed"].includes(object.status?.phase)
         ? "This cancels the restore. What it has changed so far stays changed."
