@@ -9,6 +9,7 @@ import click
 
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.cli.errors import format_error, print_warning
+from h9s.cli.interruptions import if_interrupted
 from h9s.cli.options import (
     all_namespaces_option,
     all_option,
@@ -114,7 +115,8 @@ def delete_command(
             click.echo("No resources found", err=True)
         if wait and not deletion.dry_run:
             try:
-                await wait_until_deleted(client, done.objects, timeout=timeout)
+                with if_interrupted("the deletion goes on, and cannot be cancelled"):
+                    await wait_until_deleted(client, done.objects, timeout=timeout)
             except ForbiddenError as refusal:
                 print_warning(f"not waiting until the objects are gone: {refusal.message}")
         if missing:

@@ -14,6 +14,7 @@ from h9s.api.labels import Selector
 from h9s.api.network.paths import is_behind_bad_paths
 from h9s.cli.completion import complete_nodes
 from h9s.cli.errors import print_warning
+from h9s.cli.interruptions import if_interrupted
 from h9s.cli.options import (
     command,
     dry_run_option,
@@ -126,7 +127,12 @@ def drain_command(
 
     async def work(client: Client) -> None:
         for name in names:
-            await _drain(client, session, name, wanted, draining)
+            consequence = (
+                f"the drain stops, but {name} stays cordoned: run this command again to finish it,"
+                f" or `howbectl uncordon {name}` to undo it"
+            )
+            with if_interrupted("nothing was changed" if draining.dry_run else consequence):
+                await _drain(client, session, name, wanted, draining)
 
     session.run(work)
 

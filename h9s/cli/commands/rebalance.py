@@ -13,6 +13,7 @@ from h9s._pb.core_pb2 import Namespace, Pod
 from h9s.api.scheduling import rebalancing
 from h9s.api.workloads import pods
 from h9s.cli.errors import print_warning
+from h9s.cli.interruptions import if_interrupted
 from h9s.cli.options import command, pass_session, timeout_option
 from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first, waiting_for
@@ -179,7 +180,8 @@ async def _await_move(client: Client, pod: Pod, timeout: float) -> str:
     """Wait for a pod's move. Return "" once the pod has stopped, or else the reason why it stays."""
     async with waiting_for(lambda: f"the move of {_title(pod)}, which continues", timeout):
         states = watch_object(client, Pod, pod.metadata.name, pod.metadata.namespace)
-        last = await first(states, lambda each: each is None or not rebalancing.is_moving(each))
+        with if_interrupted(f"the move of {_title(pod)} goes on, but this command starts no other"):
+            last = await first(states, lambda each: each is None or not rebalancing.is_moving(each))
     if last is None or not pods.is_active(last):
         return ""
     return rebalancing.last_failure(last)[1] or "its node is lost, or the move was cancelled"

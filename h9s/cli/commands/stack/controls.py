@@ -20,6 +20,7 @@ from h9s.cli.commands.stack.arguments import (
 )
 from h9s.cli.completion import complete_stacks
 from h9s.cli.errors import print_warning
+from h9s.cli.interruptions import if_interrupted
 from h9s.cli.options import command, pass_session
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.session import Session
@@ -234,4 +235,5 @@ def _run_if_agreed(
         subject, may_lose_data = session.run(preview, runner)
         if may_lose_data and not goes_on_despite("Continue?", yes=yes):
             raise CommandError("nothing was changed")
-        session.run(partial(work, subject), runner)
+        with if_interrupted("what has begun goes on, and the rest is not done: see `howbectl stack ls`"):
+            session.run(partial(work, subject), runner)

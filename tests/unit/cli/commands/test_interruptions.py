@@ -1,4 +1,4 @@
-"""What the commands for backups and volumes say and leave behind after Ctrl-C."""
+"""What commands say and leave behind after Ctrl-C."""
 
 from __future__ import annotations
 
@@ -13,10 +13,13 @@ from click.testing import _NamedTextIOWrapper
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget, BackupTargetSpec, ClusterBackup, ClusterBackupSpec
 from h9s._pb.config_pb2 import Secret
+from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
 from h9s.cli.commands import backup as backup_commands
 from h9s.cli.commands.backup import restore as restore_command
+from tests.builders.nodes import reported_node
+from tests.builders.pods import reported_pod
 from tests.builders.replicated_volumes import connected_record, stale_record
 from tests.builders.volumes import bound_claim
 from tests.unit.cli.conftest import Howbectl
@@ -197,3 +200,19 @@ def test_work_on_a_replicated_volume_goes_on(cluster, howbectl, record, ready, l
     assert (
         f"the {work} goes on, and cannot be cancelled: see `howbectl volume describe db -n default`" in said
     )
+
+
+@pytest.mark.parametrize(
+    ("line", "said"),
+    [("delete pod a", "the deletion goes on"), ("drain n1 --force", "n1 stays cordoned")],
+)
+def test_waiting_for_a_pod_to_go(cluster: FakeCluster, howbectl: Howbectl, line, said):
+    cluster.put(reported_node("n1"))
+    pod = reported_pod("a")
+    pod.spec.node_name = "n1"
+    cluster.deletes_at_once = False
+    cluster.put(pod)
+    cluster.while_watched(interrupt)
+    result = howbectl(line)
+    assert (result.exit_code, said in result.stderr) == (INTERRUPTED, True)
+    assert cluster.stored(Node, "n1").spec.unschedulable == line.startswith("drain")
