@@ -22,7 +22,7 @@ from h9s.api.stacks import shared_networks
 from h9s.api.volumes import host_folders
 from h9s.api.workloads.pod_templates import template_of
 from h9s.apiserver import errors
-from h9s.apiserver.admission.security import confinement, networks
+from h9s.apiserver.admission.security import confinement, networks, proxied_stacks
 from h9s.apiserver.admission.security.confinement import INGRESS, SERVICE, Confinement, claims_of
 from h9s.apiserver.admission.security.policy import (
     PREFIX,
@@ -59,6 +59,7 @@ class Security:
         self._annotations = draft.context.annotations
         self._caller = draft.context.caller
         self._cluster_level = draft.context.cluster_level
+        self._is_dry_run = draft.context.dry_run
 
     def admit(self, new: ApiObject, old: ApiObject | None, index: int, *, is_whole: bool = True) -> None:
         """Check an object against the policy of its namespace. Raises ForbiddenError, and InvalidError for
@@ -200,7 +201,8 @@ class Security:
         for label in sorted({*overridden_labels(new.metadata)} - {*overridden_labels(before)}):
             self._warn(index, f"the label {label} has no effect while the namespace has {CONFINED}=true")
         policy = policy_of(new.metadata)
-        earlier = policy_of(before)
+        # A dry run is the way to ask what breaks the rules of a namespace that is confined already.
+        earlier = Policy() if self._is_dry_run and policy.is_confined else policy_of(before)
         standard, earlier_standard = policy.enforce, earlier.enforce
         # Existing objects are never removed. If the rules may have become stricter, the caller is told of
         # those that break them.
@@ -215,6 +217,8 @@ class Security:
         )
         if policy.is_confined and (not earlier.is_confined or has_changed):
             self._warn(index, *self._existing_unconfined(name, policy))
+        if policy.is_confined and not earlier.is_confined:
+            self._warn(index, *proxied_stacks.lost_routes(self._keys, name))
 
     def _existing_host_folders(self, namespace: str) -> Iterator[str]:
         for _, value in sorted(self._keys.scan_unguarded(_CLAIM, namespace))[:_MAX_EXISTING]:
@@ -254,8 +258,11 @@ class Security:
                 obj: Any = decode(kind, value, 0)
                 if isinstance(obj, _EXPOSING):
                     problems = _listed(rules.problems(obj))
-                elif kind is POD or controller_of(obj) is None:
+                elif kind is POD:
                     problems = _listed(self._pod_problems(obj, policy))
+                elif controller_of(obj) is None:
+                    # A workload may have no pod to judge, as in a stopped stack or between two runs of a job.
+                    problems = _listed([*_template_problems(obj, policy), *self._pod_problems(obj, policy)])
                 else:
                     continue
                 if problems:
@@ -285,6 +292,18 @@ def _violation_message(standard: Standard, pod: core_pb2.Pod | core_pb2.PodTempl
         return ""
     found = violations(standard, pod.metadata.annotations, pod.spec)
     return f'PodSecurity "{standard}": {", ".join(map(str, found))}' if found else ""
+
+
+def _template_problems(workload: ApiObject, policy: Policy) -> list[str]:
+    """Return how the next pods of a workload violate the enforced standard. The standards name only the
+    volumes of the host, so this also names their paths, by which the author of a Compose file knows them."""
+    template = template_of(workload)
+    if template is None:
+        return []
+    paths = sorted({each.host_path.path for each in template.spec.volumes if each.HasField("host_path")})
+    problems = [f"it mounts {', '.join(paths)} from the machine"] if paths else []
+    found = violations(policy.enforce, template.metadata.annotations, template.spec)
+    return problems + [str(each) for each in found]
 
 
 def _host_folder(claim: ApiObject | None) -> str:
