@@ -38,6 +38,7 @@ def test_a_new_user_is_known_by_name_and_groups(run: Run) -> None:
     me = json.loads(run("--config wilma/howbectl.yaml auth whoami -o json"))["status"]["userInfo"]
     assert (me["username"], set(me["groups"])) == ("wilma", {"dev", "ops", "system:authenticated"})
     assert "dev,ops" in run("user list")
+    assert run("user ls -o name") == run("user list -o name")
     assert run("user token wilma").count(".") == 2
 
 

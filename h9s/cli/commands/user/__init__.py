@@ -143,6 +143,9 @@ def _list(session: Session, no_headers: bool, output: str | None) -> None:
         print_objects(found.objects, str(output), single=False)
 
 
+user_command.add(_list, "ls")
+
+
 @user_command.command("revoke")
 @click.argument("names", nargs=-1, required=True, metavar="NAME...", shell_complete=complete_users)
 @pass_session
@@ -164,7 +167,13 @@ def _revoke(session: Session, names: tuple[str, ...]) -> None:
 @click.option("--duration", type=LIFETIME, help="How long the token is valid; default: 1 hour.")
 @pass_session
 def _token(session: Session, name: str, duration: int | None) -> None:
-    """Print a bearer token for a user, to use with the REST API."""
+    """Print a token with which a user signs in to the web page, or calls the REST API.
+
+    The token works until it expires or the user is revoked. This one lasts for 30 days:
+
+    \b
+    howbectl user token alice --duration 720h
+    """
     with naming_duration_option():
         # Without a namespace, the name is that of a User and not of a ServiceAccount.
         answer = session.run(
