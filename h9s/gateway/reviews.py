@@ -38,7 +38,7 @@ _MAX_BODY_BYTES = 128 * 1024
 async def review(request: ApiRequest) -> web.StreamResponse:
     """Answer the creation of an object of one of `KINDS`."""
     kind, api_version = request.resource.kind, request.resource.api_version
-    # The only subresource that arrives here is the `token` of a ServiceAccount.
+    # The only subresource that arrives here is the `token` of a ServiceAccount or a User.
     if request.subresource:
         kind, api_version = "TokenRequest", f"{_AUTHENTICATION}/v1"
     if len(await request.body()) > _MAX_BODY_BYTES:
@@ -75,7 +75,7 @@ async def _token_request(request: ApiRequest, document: _Document) -> _Document:
     spec: _Document = {"audiences": list(created.audiences), "expirationSeconds": created.expiration_seconds}
     spec["boundObjectRef"] = None if bound is None else {**reference, "uid": created.bound_object.uid}
     return {
-        "metadata": {"name": request.name, "namespace": request.namespace},
+        "metadata": _without_empty(name=request.name, namespace=request.namespace),
         "spec": spec,
         "status": {"token": created.token, "expirationTimestamp": format_time(created.expires_at.seconds)},
     }

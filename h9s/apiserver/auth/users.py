@@ -131,6 +131,11 @@ class Users:
         for kind, namespace, name, uid in user.validity.objects:
             facts = self._facts_of(view, kind, namespace, name)
             if facts is None or facts.uid != uid or facts.ends_at <= now:
+                if kind == "User" and facts is not None and facts.uid != uid:
+                    raise UnauthenticatedError(
+                        f"the user {name!r} has been revoked and created again: only newer tokens and "
+                        "certificates are valid"
+                    )
                 if kind == "User":
                     raise UnauthenticatedError(
                         f"the user {name!r} has been revoked: its User does not exist any more"

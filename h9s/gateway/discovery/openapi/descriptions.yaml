@@ -31,7 +31,7 @@ kinds:
   StackAction: A request to stop, start, restart, update, remove, roll back or redeploy a stack.
   SubjectAccessReview: Asks whether a user may do one thing.
   Submission: A request to check a text of manifests, and to write all of its objects or none.
-  TokenRequest: Asks for a token of a ServiceAccount.
+  TokenRequest: Asks for a token of a ServiceAccount or a User.
   TokenReview: Asks whether a token is valid, and whose it is.
   Undo: A request to make objects as they were at an earlier revision.
 
