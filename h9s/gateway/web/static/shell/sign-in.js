@@ -50,7 +50,8 @@ export function SignIn({ code }) {
 
   function onsubmit(event) {
     event.preventDefault();
-    const pasted = token.trim().replace(/^Bearer\s+/i, "");
+    // A token is long, so an e-mail may have broken it into lines.
+    const pasted = token.replace(/^\s*Bearer\s+/i, "").replace(/\s/g, "");
     if (pasted.includes("#/sign-in/")) return navigate(pasted.slice(pasted.indexOf("#")), { replace: true });
     if (!/^[\x21-\x7e]+$/.test(pasted))
       return void (error = "This is not a valid token. Make sure that you copy all of it.");
@@ -62,7 +63,7 @@ export function SignIn({ code }) {
   else findProvider();
   return () => {
     const problem = error || session.reason;
-    const input = { type: "password", required: true, autocomplete: "off", value: token };
+    const input = { type: "password", required: true, autocomplete: "current-password", value: token };
     return h(
       "main",
       { class: "sign-in" },
@@ -86,6 +87,7 @@ export function SignIn({ code }) {
                 "Or paste a token",
                 h("input", { ...input, oninput: (event) => (token = event.target.value) }),
               ),
+              h("p", { class: "muted small" }, "An administrator can give you a token on the page People."),
               button("Sign in", { type: "submit", kind: provider ? undefined : "primary" }),
             ),
       ),
