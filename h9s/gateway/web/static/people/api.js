@@ -60,7 +60,8 @@ async function write(path, { dryRun = false, ...options }) {
 }
 
 /** The uid and the version make sure that this deletes only what the page has read. */
-function remove(resource, { namespace, name, uid }, resourceVersion, options) {
+function remove(resource, metadata, resourceVersion, options) {
+  const { namespace, name, uid } = metadata;
   const body = { preconditions: { uid, resourceVersion } };
   return write(apiPath(resource, namespace, name), { method: "DELETE", body, ...options });
 }
