@@ -104,6 +104,7 @@ _SUBRESOURCES = {
     ),
     "Service": (Subresource("proxy", _PROXY_VERBS, "ServiceProxyOptions"),),
     "ServiceAccount": (Subresource("token", ("create",), "TokenRequest", "authentication.k8s.io/v1"),),
+    "User": (Subresource("token", ("create",), "TokenRequest", "authentication.k8s.io/v1"),),
 }
 _NOT_STORED = (
     Resource("v1", "Binding", "bindings", True, ("create",)),

@@ -96,7 +96,8 @@ def test_a_stack_is_stopped_and_started_with_its_replicas(api, namespace, page, 
     expect(state(page)).to_have_text("Stopped")
     assert running(api, namespace) == {}
     assert api.request("GET", f"/apis/h9s.io/v1/namespaces/{namespace}/diagnoses")["items"] == []
-    expect(page.get_by_role("group", name="Actions").get_by_role("button")).to_have_text(["Start", "Remove"])
+    buttons = page.get_by_role("group", name="Actions").get_by_role("button")
+    expect(buttons).to_have_text(["Start", "Give access", "Remove"])
 
     confirm(page, "Start web")
     expect(state(page)).to_have_text("Partly stopped")

@@ -19,6 +19,7 @@ export const PAGES = new Map([
   ["resources", page("All resources", () => import("./pages/resources.js"), "Applications", "resources")],
   ["raft", page("Raft", () => import("./pages/raft.js"), "Control plane", "raft")],
   ["history", page("History", () => import("./pages/history.js"), "Control plane", "history")],
+  ["people", page("People", () => import("./pages/people.js"), "Control plane", "people")],
   ["settings", page("Settings", () => import("./pages/settings.js"), "Control plane", "settings")],
   ["run", page("Run", () => import("./pages/run.js"))],
   ["object", page("Object", () => import("./pages/object.js"))],

@@ -11,6 +11,7 @@ import { h } from "../core/dom.js";
 import { capitalized, capitalizedMessage, listed } from "../core/format.js";
 import { href, navigate } from "../core/router.js";
 import { losesData } from "../object/actions/consequences.js";
+import { giveAccessButton } from "../people/form.js";
 import { act } from "./api.js";
 import { confirmUpdate } from "./progress.js";
 
@@ -65,6 +66,7 @@ export function stackButtons(stack) {
     offered(stack, services).map((each) =>
       button(each.action, { key: each.action, icon: each.icon, onclick: () => control(stack, each) }),
     ),
+    giveAccessButton(stack),
     mayAll("delete", MEMBER_KINDS, stack) &&
       button(services.length ? "Remove" : "Delete volumes", {
         key: "remove",
