@@ -206,13 +206,16 @@ def test_work_on_a_replicated_volume_goes_on(cluster, howbectl, record, ready, l
     ("line", "said"),
     [("delete pod a", "the deletion goes on"), ("drain n1 --force", "n1 stays cordoned")],
 )
-def test_waiting_for_a_pod_to_go(cluster: FakeCluster, howbectl: Howbectl, line, said):
+def test_waiting_for_a_pod_to_go(cluster: FakeCluster, howbectl: Howbectl, monkeypatch, line, said):
+    async def interrupted_wait(*_: object, **__: object) -> None:
+        interrupt()
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(f"h9s.cli.commands.{line.split()[0]}.wait_until_deleted", interrupted_wait)
     cluster.put(reported_node("n1"))
     pod = reported_pod("a")
     pod.spec.node_name = "n1"
-    cluster.deletes_at_once = False
     cluster.put(pod)
-    cluster.while_watched(interrupt)
     result = howbectl(line)
     assert (result.exit_code, said in result.stderr) == (INTERRUPTED, True)
     assert cluster.stored(Node, "n1").spec.unschedulable == line.startswith("drain")
