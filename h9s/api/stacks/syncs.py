@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.sync_pb2 import Sync, SyncFolder, SyncObject, SyncRequest, SyncStatus
 from h9s.errors import InvalidError
 
@@ -19,6 +20,8 @@ LEASE = "syncs"
 LABEL = "h9s.io/sync"
 #: On the workloads that a sync has deployed: the result of `origin`.
 ORIGIN = "h9s.io/synced-from"
+#: On a Sync that exists only to test new keys: the name of the Sync that they are for.
+TESTS_KEYS_OF = "h9s.io/tests-keys-of"
 OPTIONS_FILE = ".h9s.yaml"
 #: Each value that sops has encrypted begins with it.
 SOPS_MARK = "ENC[AES256_GCM,"
@@ -43,6 +46,12 @@ class Remote(NamedTuple):
     host: str
     port: int
     is_ssh: bool
+
+    @property
+    def known_host(self) -> str:
+        """The name of an SSH server in a file of known hosts."""
+        host = self.host.lower()
+        return host if self.port == 22 else f"[{host}]:{self.port}"
 
 
 def remote_of(url: str) -> Remote:
@@ -73,6 +82,16 @@ def account_of(sync: Sync) -> tuple[str, str]:
 def own_name(sync: Sync) -> str:
     """Return the name of the Sync's Secret, and of the account and binding that `sync add` creates."""
     return f"sync-{sync.metadata.name}"
+
+
+def own_metadata(sync: Sync, namespace: str) -> ObjectMeta:
+    """Return the metadata of an object that is created for the Sync."""
+    return ObjectMeta(name=own_name(sync), namespace=namespace, labels={LABEL: sync.metadata.name})
+
+
+def keys_tested_by(sync: Sync) -> str:
+    """Return the name of the Sync for which this one tests new keys, or ""."""
+    return sync.metadata.annotations.get(TESTS_KEYS_OF, "") if sync.spec.plan_only else ""
 
 
 def is_paused(sync: Sync) -> bool:

@@ -2,21 +2,15 @@
 
 from __future__ import annotations
 
-import base64
-import os
 import random
 import shutil
 import socket
-import ssl
-import subprocess
-import threading
-from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from h9s import pki
 from h9s.sync.unprivileged.reading.git import MAX_BYTES, MAX_FILES
 from tests.e2e.sync.conftest import HIDDEN, config_map, stack
+from tests.git_over_https import serving_https
 from tests.waiting import block_until
 
 FILES = {"a/a.yaml": config_map("a")}
@@ -102,45 +96,8 @@ def test_a_server_says_which_program_it_needs(site):
 
 @pytest.fixture
 def https_url(tmp_path):
-    class Backend(BaseHTTPRequestHandler):
-        def do_GET(self):
-            path, _, query = self.path.partition("?")
-            if (
-                self.headers["Authorization"]
-                != f"Basic {base64.b64encode(f'ann:{HIDDEN}'.encode()).decode()}"
-            ):
-                answer = b"401 No\r\nWWW-Authenticate: Basic\r\n\r\n"
-            elif path.startswith("/moved"):
-                answer = f"301 Moved\r\nLocation: {self.path.replace('moved', 'stacks')}\r\n\r\n".encode()
-            else:
-                variables = {
-                    "GIT_PROJECT_ROOT": str(tmp_path),
-                    "GIT_HTTP_EXPORT_ALL": "1",
-                    "PATH": os.defpath,
-                }
-                variables |= {"REQUEST_METHOD": self.command, "PATH_INFO": path, "QUERY_STRING": query}
-                variables |= {name.upper().replace("-", "_"): value for name, value in self.headers.items()}
-                body = self.rfile.read(int(self.headers["Content-Length"] or 0))
-                answer = b"200 OK\r\n" + subprocess.check_output(
-                    ["git", "http-backend"], input=body, env=variables
-                )
-            head, _, body = answer.partition(b"\r\n\r\n")
-            self.wfile.write(b"HTTP/1.0 %s\r\nContent-Length: %d\r\n\r\n%s" % (head, len(body), body))
-
-        def do_POST(self):
-            self.do_GET()
-
-    ca, context = pki.create_ca("git"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    (tmp_path / "ca").write_bytes(ca.certificate)
-    pki.issue(ca, common_name="git", organization="git", ip_addresses=["127.0.0.1"], server=True).save(
-        tmp_path / "crt", tmp_path / "key"
-    )
-    context.load_cert_chain(tmp_path / "crt", tmp_path / "key")
-    with HTTPServer(("127.0.0.1", 0), Backend) as server:
-        server.socket = context.wrap_socket(server.socket, server_side=True)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        yield f"https://127.0.0.1:{server.server_port}"
-        server.shutdown()
+    with serving_https(tmp_path, {f"ann:{HIDDEN}"}) as server:
+        yield server.url
 
 
 def test_https(site, https_url, tmp_path):

@@ -7,20 +7,15 @@ status. `add` first creates the sync with `plan_only`, shows the plan, and then 
 from __future__ import annotations
 
 import asyncio
-import copy
 import math
-import posixpath
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from h9s._pb.config_pb2 import Secret
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.sync_pb2 import Sync, SyncSpec, SyncStatus
-from h9s.api import defaults, validation
-from h9s.api.objects import from_object
 from h9s.api.stacks import syncs
 from h9s.cli.commands.sync import access, views
 from h9s.cli.errors import confirm, print_warning
@@ -29,14 +24,12 @@ from h9s.cli.printers.objects import print_document
 from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first, waiting_for, warn_of_silence
 from h9s.cli.session import Session
-from h9s.client import operations
-from h9s.client.objects.updates import read_merge_write, write_operation
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.diagnosis.verdict import listed
 from h9s.errors import CommandError, UsageError
 from h9s.programs.command_line import combined
+from h9s.stacks.sync_setup import accounts, writes
 from h9s.syntax.control_characters import printable
-from h9s.syntax.suggestions import suggestion
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -128,12 +121,12 @@ def _add(
         metadata=ObjectMeta(name=name),
         spec=SyncSpec(namespace=session.explicit_namespace or "", plan_only=True),
     )
-    account = service_account or f"{session.explicit_namespace or syncs.NAMESPACE}:{syncs.own_name(sync)}"
+    account = service_account or accounts.own_account(sync)
     sync.spec.service_account = account if ":" in account else f"{session.namespace}:{account}"
     given = access.read_keys(options)
     _configure(sync, options)
-    secret = access.secret_of(sync, access.complete_keys(sync.spec.url, given, {}))
-    click.echo(access.powers(sync, is_created=not service_account))
+    keys = access.complete_keys(sync.spec.url, given, {})
+    click.echo(accounts.powers(sync, is_created=not service_account))
     has_account = service_account or creates
     # --yes alone does not agree to a new account with these powers.
     if not has_account and (yes or not confirm("Create this account?")):
@@ -142,14 +135,10 @@ def _add(
         )
 
     async def create(client: Client) -> Sync:
-        if earlier := (await client.look_up(Sync, name))[0]:
-            if not earlier.spec.plan_only:
-                raise CommandError(f"sync {name} already exists: use `howbectl sync set` to change it")
-            # A sync that only has a plan is left over from a `sync add` that was killed.
-            await _delete(name, client)
-        objects = [*(() if service_account else access.account_objects(sync)), secret, sync]
-        await client.commit([operations.create(each) for each in objects])
-        return await client.get(Sync, name)
+        earlier, _ = await client.look_up(Sync, name)
+        if earlier is not None and not earlier.spec.plan_only:
+            raise CommandError(f"sync {name} already exists: use `howbectl sync set` to change it")
+        return await writes.create(client, sync, keys, with_account=not service_account)
 
     with asyncio.Runner() as runner:
         created = session.run(create, runner)
@@ -162,10 +151,10 @@ def _add(
             agrees = not plan and (yes or confirm("Follow this repository?"))
         finally:
             if not agrees:
-                session.run(partial(_delete, name), runner)
+                session.run(lambda client: writes.discard_plan(client, created), runner)
         click.echo(f"\nsync {name} added" if agrees else "The sync was not added.")
         if agrees:
-            session.run(partial(_run_after, name, _activate, timeout, with_warnings=False), runner)
+            session.run(partial(_run_after, name, writes.activate, timeout, with_warnings=False), runner)
         elif plan and fails:
             click.get_current_context().exit(1)
 
@@ -231,24 +220,11 @@ def _now(
     It waits until the objects are written, not until their pods are ready. The exit code is 1 if the
     repository or a folder has failed.
     """
-
-    def edit(sync: Sync) -> None:
-        if syncs.is_paused(sync) or sync.spec.plan_only:
-            state = "has only a plan" if sync.spec.plan_only else "is paused"
-            raise CommandError(f"sync {name} {state}: run `howbectl sync resume {name}` to let it deploy")
-        if confirm_prune and not sync.spec.prune:
-            raise CommandError(
-                f"sync {name} does not prune: run `howbectl sync set {name} --prune` to turn pruning on"
-            )
-        known = [each.path for each in sync.status.folders]
-        for path in map(posixpath.normpath, redeploy):
-            if path not in known:
-                raise CommandError(f"sync {name} has no folder {path!r}{suggestion(path, known)}")
-            sync.spec.request.redeploy.append(path)
-        if confirm_prune:
-            sync.spec.request.confirmed_commit = sync.status.commit
-
-    session.run(partial(_change, name, edit, {}) if detach else partial(_run_after, name, edit, timeout))
+    edit = partial(writes.request_run, redeploy=redeploy, confirm_prune=confirm_prune)
+    if detach:
+        session.run(lambda client: writes.change(client, name, edit))
+    else:
+        session.run(partial(_run_after, name, edit, timeout))
 
 
 @sync_command.command("pause")
@@ -256,7 +232,7 @@ def _now(
 @pass_session
 def _pause(session: Session, name: str) -> None:
     """Stop polling and deploying. What was deployed keeps running."""
-    session.run(partial(_change, name, lambda sync: sync.spec.MergeFrom(SyncSpec(paused=True)), {}))
+    session.run(lambda client: writes.change(client, name, writes.pause))
     click.echo(f"sync {name} paused")
 
 
@@ -267,7 +243,7 @@ def _pause(session: Session, name: str) -> None:
 def _resume(session: Session, name: str, timeout: float) -> None:
     """Deploy the latest commit and resume polling, even in a restored cluster whose volumes are still
     missing."""
-    session.run(partial(_run_after, name, _activate, timeout, done="resumed"))
+    session.run(partial(_run_after, name, writes.activate, timeout, done="resumed"))
 
 
 @sync_command.command("set")
@@ -294,7 +270,7 @@ def _set(session: Session, /, name: str, timeout: float, **options: Any) -> None
 def _remove(session: Session, name: str) -> None:
     """Remove a sync, its keys, and the account that was created for it. Everything it deployed keeps
     running."""
-    session.run(partial(_delete, name))
+    session.run(lambda client: writes.remove(client, name))
     click.echo(f"sync {name} removed; what it has deployed keeps running")
 
 
@@ -307,56 +283,12 @@ def _whole_seconds(seconds: float) -> int:
 
 
 def _configure(sync: Sync, options: Mapping[str, Any]) -> None:
-    """Set the given options in the sync's spec, and validate it. Raises UsageError.
-
-    The cluster validates too, but a URL that contains a password must be refused before it is sent.
-    """
+    """Set the given options in the sync's spec, and validate it. Raises UsageError."""
     for field, value in options.items():
         if value is not None:
             setattr(sync.spec, field, _whole_seconds(value) if field.endswith("_seconds") else value)
-    defaults.set_defaults(sync)
-    if problems := validation.validate_create(
-        Sync(metadata=ObjectMeta(name=sync.metadata.name), spec=sync.spec)
-    ):
-        # An invalid name of the sync also spoils the account name that is derived from it. Report only the
-        # cause.
-        problems = [each for each in problems if each.path == "metadata.name"] or problems
+    if problems := writes.default_and_validate(sync):
         raise UsageError("; ".join(_OPTION_ERRORS.get(it.path, str(it).partition(".")[2]) for it in problems))
-
-
-def _activate(sync: Sync) -> None:
-    """Clear all three fields that keep a sync from deploying."""
-    sync.spec.paused = sync.spec.plan_only = sync.spec.awaits_volumes = False
-
-
-async def _change(name: str, edit: Callable[[Sync], None], keys: Mapping[str, bytes], client: Client) -> Sync:
-    """Write the edited sync and its keys, with a request for a new run. If an earlier request is not answered
-    yet, the new one includes what it asked for."""
-
-    async def write(current: Sync) -> Sync:
-        sync, number = copy.deepcopy(current), current.spec.request.number
-        # The last request has been answered, so its options must not apply again.
-        if not syncs.open_request(sync).number:
-            sync.spec.ClearField("request")
-        sync.spec.request.number = max(number, sync.status.answered_request) + 1
-        edit(sync)
-        writes = [operations.update(sync)]
-        if keys or sync.spec.url != current.spec.url:
-            stored, _ = await client.look_up(Secret, syncs.own_name(sync), syncs.account_of(sync)[0])
-            secret = stored or access.secret_of(sync, {})
-            kept = dict(secret.data)
-            if syncs.remote_of(sync.spec.url).host != syncs.remote_of(current.spec.url).host:
-                # The host changes, so drop the credentials of the old host. A token must not be sent to
-                # another host unless the user gives it again.
-                kept = {key: value for key, value in kept.items() if key in (syncs.SSH_KEY, syncs.AGE_KEY)}
-            data = access.complete_keys(sync.spec.url, keys, kept)
-            secret.data.clear()
-            secret.data.update(data)
-            writes.append(write_operation(secret, exists=stored is not None))
-        sync.metadata.CopyFrom(from_object((await client.commit(writes)).objects[0]).metadata)
-        return sync
-
-    return await read_merge_write(client, partial(client.get, Sync, name), write)
 
 
 async def _run_after(
@@ -374,8 +306,7 @@ async def _run_after(
 
     `done` is the verb to print after the change. Without `with_warnings`, only new warnings are printed.
     """
-    # `before` has the new spec, but still the status from before the run.
-    before = await _change(name, edit, keys or {}, client)
+    before = await writes.change(client, name, edit, keys, merge_keys=access.complete_keys)
     if done:
         click.echo(f"sync {name} {done}")
     if syncs.is_paused(before):
@@ -423,21 +354,3 @@ async def _await_run(sync: Sync, timeout: float, client: Client) -> Sync:
     if latest is None or latest.spec.paused:
         raise CommandError(f"sync {name} was {'paused' if latest else 'removed'} meanwhile")
     return latest
-
-
-async def _delete(name: str, client: Client) -> None:
-    """Delete the sync, its Secret, and the account that was created for it unless another sync uses that."""
-    sync = await client.get(Sync, name)
-    others = {
-        each.spec.service_account for each in (await client.list(Sync)).items if each.metadata.name != name
-    }
-    owns_account = (
-        syncs.account_of(sync)[1] == syncs.own_name(sync) and sync.spec.service_account not in others
-    )
-    deletions = [operations.delete(sync)]
-    for each in (access.secret_of(sync, {}), *(access.account_objects(sync) if owns_account else ())):
-        found, _ = await client.look_up(type(each), each.metadata.name, each.metadata.namespace)
-        # An object without this sync's label was not created for it, and stays.
-        if found is not None and found.metadata.labels.get(syncs.LABEL) == name:
-            deletions.append(operations.delete(found))
-    await client.commit(deletions)

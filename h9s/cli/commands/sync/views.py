@@ -224,6 +224,10 @@ def general_warnings(sync: Sync) -> list[str]:
         f"`howbectl sync add` has not finished, so nothing is deployed: `howbectl sync resume {name}` deploys"
         f" the plan, and `howbectl sync rm {name}` removes the sync with its keys"
     )
+    if tested := syncs.keys_tested_by(sync):
+        unfinished = (
+            f"it tests new keys for sync {tested}: if it stays, remove it with `howbectl sync rm {name}`"
+        )
     return [*([unfinished] if sync.spec.plan_only else ()), *problems, *sync.status.warnings]
 
 

@@ -6,13 +6,15 @@
 4. A folder may need what another one creates or gives up. So while a round gets anything done, the folders
    that have failed in it get another one.
 5. Try the age key, and store the final status.
+
+A sync that tests new keys for another one takes only the last step, with the folders of that one.
 """
 
 from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
 from h9s._pb.stack_history_pb2 import StackHistory
@@ -62,6 +64,10 @@ class Run:
     def finish(self) -> None:
         """Carry out all steps. Raises H9sError if the commit as a whole cannot be used."""
         state = self._state
+        if state.tested_records is not None:
+            self._try_age_key(state.tested_records)
+            self._report()
+            return
         folders = self._find_folders()
         with asyncio.Runner() as runner:
             to_prune = self._cluster.run(partial(folders_with_services_to_prune, state), runner)
@@ -72,7 +78,7 @@ class Run:
         if not any(may_lose_objects(record) for record in state.records.values()):
             # Nothing is left that the user would have to confirm.
             state.status.pruning_stopped = ""
-        self._try_age_key()
+        self._try_age_key(state.records.values())
         self._report()
 
     def _find_folders(self) -> list[Folder]:
@@ -151,7 +157,7 @@ class Run:
             self._report()
             self._next_report = client.clock.monotonic() + _REPORT_SECONDS
 
-    def _try_age_key(self) -> None:
+    def _try_age_key(self, records: Iterable[SyncFolder]) -> None:
         """Decrypt the files of all deployed folders, once for each key.
 
         Otherwise a wrong key would stay unnoticed until a commit changes an encrypted folder.
@@ -161,7 +167,7 @@ class Run:
         if key_hash == status.tried_key:
             return
         inputs: set[str] = set()
-        for record in self._state.records.values():
+        for record in records:
             if record.state == syncs.SYNCED:
                 inputs.update(record.inputs)
         try:

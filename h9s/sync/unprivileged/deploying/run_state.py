@@ -33,7 +33,11 @@ class RunState:
         self.records = {record.path: copy.deepcopy(record) for record in sync.status.folders}
         #: The records of other syncs, by what messages call their folders.
         self.foreign_records: dict[str, SyncFolder] = {}
+        #: The records of the sync whose new keys this one tests, or None if it tests none.
+        self.tested_records: list[SyncFolder] | None = None
         for other in other_syncs:
+            if other.metadata.name == syncs.keys_tested_by(sync):
+                self.tested_records = list(other.status.folders)
             for record in other.status.folders:
                 self.foreign_records[f"{record.path} of sync {other.metadata.name}"] = record
         #: The folders that are due, in the order of the repository.

@@ -12,8 +12,8 @@ from pathlib import Path
 #: What git and ssh say, and what that means. The first match counts.
 _CAUSES = {
     r"IDENTIFICATION HAS CHANGED": (
-        "the host key of {host} has changed. If that was intended, save the new one with ssh-keyscan, and "
-        "pass that file to `howbectl sync set` with --known-hosts"
+        "the host key of {host} has changed, or the sync was given a wrong one. Ask the server's owner for "
+        "the right key, and provide it with --known-hosts"
     ),
     r"Host key verification failed": "the host key of {host} is not known: provide it with --known-hosts",
     r"Load key .*: ": (
@@ -24,8 +24,8 @@ _CAUSES = {
         "--key-file"
     ),
     r"could not read Username|Authentication failed|returned error: 40[13]": (
-        "{host} denied access: provide a token that can read the repository with --token-file. If the token "
-        "has its own user name, as a deploy token of GitLab does, add --username"
+        "{host} denied access: check the URL, and provide a token that can read the repository with "
+        "--token-file. If the token has its own user name, as a deploy token of GitLab does, add --username"
     ),
     r"certificate verif|SSL certificate|verification failed": (
         "the certificate of {host} is not trusted or has expired: use --ca-file for a private CA"
