@@ -1,4 +1,4 @@
-// The list of stacks. With a namespace and a name in its address, it is the page of that stack.
+// The list of stacks and Git repositories. With a namespace and a name in its address, it is the page of that stack.
 
 import { RANKS, isUnwell } from "../cluster/health.js";
 import { mayRun } from "../cluster/permissions.js";
@@ -7,6 +7,8 @@ import { card, errorState, loadingState, notice, pageHeader, status, text } from
 import { h } from "../core/dom.js";
 import { integer } from "../core/format.js";
 import { href, route } from "../core/router.js";
+import { ADD_PAGE, AddRepository, addLink } from "../git/add.js";
+import { repositoriesCard, unfinishedNotice } from "../git/repositories.js";
 import { AGE, NONE, muted, namespaceColumn, textColumn } from "../lists/columns.js";
 import { listing } from "../lists/listing.js";
 import { STACK_KINDS, followStacks, healthIn, stackHref, stackNamespaces } from "../stacks/api.js";
@@ -71,9 +73,11 @@ function StackList(_, signal) {
     return h(
       "div",
       { class: "stack" },
-      pageHeader("Stacks", "Applications that were deployed from Compose files.", deployLink()),
+      pageHeader("Stacks", "Applications that were deployed from Compose files.", addLink(), deployLink()),
+      unfinishedNotice(),
       value && error && notice("warning", "This may be out of date: ", text(error.message)),
       value ? list(value)() : error ? card({}, errorState(error)) : loadingState(),
+      repositoriesCard(),
     );
   };
 }
@@ -81,6 +85,7 @@ function StackList(_, signal) {
 export default function Stacks() {
   return () => {
     const [, namespace, name] = route.segments;
+    if (namespace === ADD_PAGE && !name) return h(AddRepository);
     return name ? h(StackPage, { key: `${namespace}/${name}`, namespace, name }) : h(StackList);
   };
 }
