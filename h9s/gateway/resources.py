@@ -143,6 +143,7 @@ OWN_RESOURCES: tuple[Resource, ...] = (
     Resource(OWN_VERSION, "Stack", "stacks", True, ("get", "list")),
     Resource(OWN_VERSION, "StackAction", "stackactions", True, ("create",)),
     Resource(OWN_VERSION, "Submission", "submissions", False, ("create",)),
+    Resource(OWN_VERSION, "SyncAction", "syncactions", False, ("create",)),
     Resource(OWN_VERSION, "Undo", "undos", False, ("create",)),
 )
 

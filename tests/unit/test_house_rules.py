@@ -272,6 +272,7 @@ OWN_SEARCHES = {
     "gateway/own_api/submissions/stacks.py": "shows each line of a Compose error by the place before it",
     "gateway/web/static/components/basics.js": "shows what is in backticks as code",
     "gateway/web/static/core/format.js": "capitalizes a message unless it begins with a path",
+    "gateway/web/static/git/fields.js": "shows the options of howbectl as the fields of a form",
     "gateway/web/static/terminal/exec.js": "an error of the container's runtime",
     "kubelet/docker/": "the errors of Docker and of registries",
     "machine/commands/doctor.py": "indents the lines of a next step",

@@ -79,6 +79,7 @@ def handlers(
         "Submission": partial(
             _submit, definitions=definitions, workers=workers, pushes=pushes, answers=answers, clock=clock
         ),
+        "SyncAction": _sync_actions,
         "Undo": serve_undo,
     }
 
@@ -98,6 +99,14 @@ async def _stacks(
     return await stacks.serve(
         request, definitions=definitions, workers=workers, pushes=pushes, answers=answers
     )
+
+
+async def _sync_actions(request: ApiRequest) -> web.StreamResponse:
+    # The module is imported at its first use, as in `_stacks`.
+    await load_modules("h9s.gateway.own_api.sync_actions")
+    from h9s.gateway.own_api import sync_actions
+
+    return await sync_actions.serve(request)
 
 
 async def _submit(

@@ -150,6 +150,13 @@ _OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {
     **dict.fromkeys(("diffs", "revisions"), (Attributes("get", "h9s.io", "history"),)),
     # For a Deployment, if the permissions are for all namespaces.
     "submissions": (Attributes("get", "apps", "deployments"), Attributes("patch", "apps", "deployments")),
+    # To pause, resume or run a sync.
+    "syncactions": (
+        Attributes("get", OWN_GROUP, "syncs"),
+        Attributes("update", OWN_GROUP, "syncs"),
+        Attributes("impersonate", "", "serviceaccounts"),
+        Attributes("get", "", "secrets"),
+    ),
     "undos": (
         Attributes("get", "h9s.io", "history"),
         Attributes("get", "apps", "deployments"),

@@ -22,6 +22,7 @@ kinds:
   SavedLog: The end of the log of a removed container, which its node keeps for a week.
   Replica: An apiserver as a member of Raft, with what it says of itself now.
   Revision: One transaction in the history. Select by the fields from, to, kind, name, author, all and status.
+  SyncAction: Tests, adds, controls or removes a sync from a Git repository.
   Scale: The number of replicas of a workload.
   SelfSubjectAccessReview: Asks whether the caller may do one thing.
   SelfSubjectReview: Asks who the caller is.

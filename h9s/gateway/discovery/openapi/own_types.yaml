@@ -463,6 +463,43 @@ LatencySample:
   meanMs: [double, "Their mean duration in milliseconds."]
   maxMs: [double, "Their longest duration in milliseconds."]
 
+SyncAction:
+  metadata: [meta.ObjectMeta, "It needs no name."]
+  spec: [SyncActionSpec, "What to do. The answer does not repeat it."]
+  status: [SyncActionStatus, "The result of Plan, Add or ScanHostKeys."]
+SyncActionSpec:
+  action: [string, "Plan, Add, ScanHostKeys, ReplaceKeys, Pause, Resume, Run or Remove."]
+  name: [string, "The name of the sync."]
+  url: [string, "For a new sync: the URL of the repository."]
+  branch: [string, "For a new sync: the branch. Default: the repository's default branch."]
+  path: [string, "For a new sync: the folder to deploy. Default: the whole repository."]
+  namespace: [string, "For a new sync: the namespace of all that names none."]
+  serviceAccount: [string, "For a new sync: an existing account, as NAMESPACE:NAME."]
+  createServiceAccount: [bool, "For a new sync: create an account that administers the namespace, or without one the cluster."]
+  prune: [bool, "For a new sync: delete what a commit removes."]
+  intervalSeconds: [int32, "For a new sync: the time between two polls. Default: 60."]
+  timeoutSeconds: [int32, "For a new sync: how long the Git server may take. Default: 60."]
+  keys: ["{}string", "For Plan, Add and ReplaceKeys: the texts token, username, ca.crt, ssh-key, known-hosts and age-key."]
+  commit: [string, "For Add and Run: refuse unless the sync has read this commit last."]
+  redeploy: ["[]string", "For Run: folders to deploy although no commit has changed them."]
+  confirmPrune: [bool, "For Run: resume pruning after it was stopped."]
+SyncActionStatus:
+  commit: [string, "The commit of the plan."]
+  powers: [string, "What somebody who can push to the branch can do in the cluster."]
+  folders: ["[]PlannedFolder", "The plan."]
+  warnings: ["[]string", "The warnings that are about no single folder."]
+  hostKeys: ["[]ScannedHostKey", "The keys that the SSH server shows. None of them is trusted yet."]
+PlannedFolder:
+  path: [string, "The folder."]
+  state: [string, "Planned, Skipped or Failed."]
+  message: [string, "Why it is skipped, fails, or would be left as it runs."]
+  changes: ["[]string", "What a deploy would change."]
+  warnings: ["[]string", "What a deploy would warn about."]
+ScannedHostKey:
+  type: [string, "The type of the key, such as ssh-ed25519."]
+  fingerprint: [string, "Its SHA-256 fingerprint, as ssh prints it."]
+  line: [string, "The text for the key known-hosts."]
+
 Drain:
   metadata: [meta.ObjectMeta, "It needs no name."]
   spec: [DrainSpec, "Which node to drain, and what may be lost."]

@@ -51,6 +51,7 @@ _BODIES: dict[str, dict[str, Any]] = {
     "StackAction": {"spec": {"stack": NAME, "action": "Stop"}},
     "SubjectAccessReview": {"spec": {**_ACCESS, "user": NAME}},
     "Submission": {"spec": {"text": json.dumps(_DEPLOYMENT)}},
+    "SyncAction": {"spec": {"name": NAME, "action": "Pause"}},
     "Undo": {
         "spec": {
             "to": "latest",

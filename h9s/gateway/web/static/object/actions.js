@@ -7,6 +7,7 @@ import { icon } from "../components/icons.js";
 import { toast } from "../components/overlays.js";
 import { h, useStyles } from "../core/dom.js";
 import { capitalized } from "../core/format.js";
+import { removeSync } from "../git/actions.js";
 import { grow, makeReplicated, takeSnapshot } from "../storage/actions.js";
 import { drain } from "../nodes/drain.js";
 import { drill, reboot } from "../nodes/orders.js";
@@ -37,6 +38,7 @@ const ACTIONS = [
   restore,
   verify,
   removeBackup,
+  removeSync,
   deletion,
 ];
 const MOST_BUTTONS = 3;

@@ -30,8 +30,8 @@ export function deletion(target) {
   const isPermanent =
     (target.is("Namespace") && SYSTEM_NAMESPACES.includes(target.name)) ||
     target.resource.name === "clusternetworks.h9s.io";
-  // A backup has an action of its own, which deletes its data too.
-  if (isPermanent || target.is("ClusterBackup") || !target.may("delete")) return null;
+  // A backup and a sync have actions of their own, which delete what belongs to them too.
+  if (isPermanent || target.is("ClusterBackup", "Sync") || !target.may("delete")) return null;
   return { label: "Delete", icon: "trash", isDangerous: true, run: () => ask(target) };
 }
 
