@@ -82,6 +82,7 @@ def handlers(
         "Submission": partial(
             _submit, definitions=definitions, workers=workers, pushes=pushes, answers=answers, clock=clock
         ),
+        "SyncAction": _sync_actions,
         "Undo": serve_undo,
     }
 
@@ -117,6 +118,14 @@ async def _recipients(request: ApiRequest) -> web.StreamResponse:
     from h9s.gateway.own_api import recipients
 
     return await recipients.serve(request)
+
+
+async def _sync_actions(request: ApiRequest) -> web.StreamResponse:
+    # The module is imported at its first use, as in `_stacks`.
+    await load_modules("h9s.gateway.own_api.sync_actions")
+    from h9s.gateway.own_api import sync_actions
+
+    return await sync_actions.serve(request)
 
 
 async def _submit(

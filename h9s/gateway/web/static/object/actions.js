@@ -8,6 +8,7 @@ import { icon } from "../components/icons.js";
 import { toast } from "../components/overlays.js";
 import { h, useStyles } from "../core/dom.js";
 import { capitalized } from "../core/format.js";
+import { removeSync } from "../git/actions.js";
 import { grow, makeReplicated, takeSnapshot } from "../storage/actions.js";
 import { drain } from "../nodes/drain.js";
 import { drill, reboot } from "../nodes/orders.js";
@@ -42,6 +43,7 @@ const ACTIONS = [
   changeTargetCredentials,
   testTarget,
   removeTarget,
+  removeSync,
   deletion,
 ];
 const MOST_BUTTONS = 3;

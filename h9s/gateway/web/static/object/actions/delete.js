@@ -30,8 +30,8 @@ export function deletion(target) {
   const isPermanent =
     (target.is("Namespace") && SYSTEM_NAMESPACES.includes(target.name)) ||
     target.resource.name === "clusternetworks.h9s.io";
-  // A backup and a target have actions of their own, which also delete the data or the credentials.
-  if (isPermanent || target.is("ClusterBackup", "BackupTarget") || !target.may("delete")) return null;
+  // A backup, a target and a sync have actions of their own, which delete what belongs to them too.
+  if (isPermanent || target.is("ClusterBackup", "BackupTarget", "Sync") || !target.may("delete")) return null;
   return { label: "Delete", icon: "trash", isDangerous: true, run: () => ask(target) };
 }
 
