@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Coroutine
 from typing import Any, TypeVar
 
 from h9s.errors import H9sError
@@ -23,6 +24,16 @@ async def shielded(task: asyncio.Future[T]) -> T:
     if not task.done():
         await asyncio.wait([task])
     return task.result()
+
+
+async def uninterrupted(work: Coroutine[Any, Any, T]) -> T:
+    """Return the result of `work`. If the caller is cancelled, it first waits for the end of `work`."""
+    task = asyncio.create_task(work)
+    try:
+        return await shielded(task)
+    except asyncio.CancelledError:
+        await asyncio.gather(task, return_exceptions=True)
+        raise
 
 
 async def cancel_and_wait(*tasks: asyncio.Future[Any]) -> None:

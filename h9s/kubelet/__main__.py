@@ -240,6 +240,7 @@ async def _start_server(
         pushes=howbelet.storage.jobs.pushes,
         image_id=howbelet.image_id,
         saved_logs=howbelet.saved_logs,
+        file_reads=howbelet.file_reads,
     )
     others = (
         BackupJobsServer(howbelet.storage, is_secure=is_secure),

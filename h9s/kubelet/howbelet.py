@@ -73,6 +73,7 @@ from h9s.kubelet.runtime.interface import ImagePullError, Runtime, RuntimeFailur
 from h9s.kubelet.runtime.observed import ObservedPod
 from h9s.kubelet.saved_logs.folder import SAVED_LOGS, SavedLogFolder
 from h9s.kubelet.saved_logs.saver import LogSaver
+from h9s.kubelet.server.file_reads import FileReads
 from h9s.kubelet.settings.eviction import MI, Signal
 from h9s.kubelet.settings.howbelet import HowbeletSettings
 from h9s.kubelet.stats.log_links import LogLinks
@@ -254,6 +255,7 @@ class Howbelet:
         self._volumes = VolumeManager(
             data_dir, may_mount=may_mount, nfs=nfs, replicated=self._replication, pools=self._pools.disks
         )
+        self.file_reads = FileReads(client, self.desired, self._volumes)
         self._sockets = DockerSockets(self.context, self._volumes)
         self._run_options = RunOptionsGenerator(
             self._objects,

@@ -14,7 +14,7 @@ import os
 import posixpath
 import shutil
 import tarfile
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -136,6 +136,27 @@ class RemoteContainer:
         call = await self._start(*command, stdin=False)
         try:
             _raise_on_failure(*await _wait_for_exit(call, take))
+        finally:
+            call.cancel()
+
+    async def stream(self, command: Sequence[str]) -> AsyncGenerator[bytes, None]:
+        """Run a command, and yield its output as the caller asks for it. Raises CommandError unless the
+        command succeeds."""
+        call = await self._start(*command, stdin=False)
+        stderr = b""
+        try:
+            while (response := await call.read()) is not None:
+                match response.WhichOneof("message"):
+                    case "stdout":
+                        yield response.stdout
+                    case "stderr":
+                        stderr += response.stderr
+                    case "exit_code" if response.exit_code:
+                        cause = stderr.decode(errors="replace").strip()
+                        raise CommandError(cause or f"the transfer ended with code {response.exit_code}")
+                    case "exit_code":
+                        return
+            raise CommandError("the connection to the container was lost")
         finally:
             call.cancel()
 

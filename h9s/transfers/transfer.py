@@ -37,6 +37,7 @@ from h9s.api.workloads import pods
 from h9s.client.objects.updates import read_merge_write
 from h9s.client.reporter import Reporter
 from h9s.compose import files
+from h9s.concurrency.tasks import uninterrupted
 from h9s.errors import CommandError, ForbiddenError, NotFoundError, RefusedError, UnavailableError
 from h9s.syntax.control_characters import printable
 from h9s.syntax.quantity import byte_count, format_bytes
@@ -156,17 +157,17 @@ class Transfer:
         after the block."""
         for other in await helpers_of(self.client, self.namespace, [self.claim]):
             self.reporter.warn(f"an earlier transfer of {self.claim} is being stopped")
-            await self._delete(other)
-        pod = await self.client.create(self.manifest(name, sub_path))
-        try:
-            pod = await wait_for_pod(self.client, pod, pods.is_ready, timeout=self.timeout)
-            yield RemoteContainer(self.client, self.namespace, pod.metadata.name, _NAME)
-        except NoProgramError as error:
-            raise CommandError(f"node {pod.spec.node_name} cannot transfer files yet: upgrade it") from error
-        except UnavailableError as error:
-            raise CommandError(f"the transfer of {self.claim} was interrupted: {error.message}") from error
-        finally:
-            await self._delete(pod)
+            await _delete(self.client, other)
+        async with temporary_pod(self.client, self.manifest(name, sub_path)) as created:
+            try:
+                pod = await wait_for_pod(self.client, created, pods.is_ready, timeout=self.timeout)
+                yield RemoteContainer(self.client, self.namespace, pod.metadata.name, _NAME)
+            except NoProgramError as error:
+                node = pod.spec.node_name
+                raise CommandError(f"node {node} cannot transfer files yet: upgrade it") from error
+            except UnavailableError as error:
+                fact = f"the transfer of {self.claim} was interrupted"
+                raise CommandError(f"{fact}: {error.message}") from error
 
     async def make_room(self, total: int, entries: int) -> None:
         """Grow a replicated volume ahead of a copy of this many bytes and files, which could fill it faster
@@ -217,10 +218,6 @@ class Transfer:
             if is_late or replication.CANNOT_GROW in state.message:
                 return size, state.message or "it did not grow in time"
             await asyncio.sleep(_POLL_SECONDS)
-
-    async def _delete(self, pod: Pod) -> None:
-        with suppress(NotFoundError):
-            await self.client.delete(Pod, pod.metadata.name, self.namespace, grace_period_seconds=0)
 
     def manifest(self, name: str = _NAME, sub_path: str = "") -> Pod:
         """Return the helper pod that `pod` creates."""
@@ -309,6 +306,28 @@ def _warn_if_incomplete(place: str, cure: str, reporter: Reporter) -> Iterator[N
     except BaseException:
         reporter.warn(printable(f"{place} may now have only a part of the new files: {cure}"))
         raise
+
+
+@asynccontextmanager
+async def temporary_pod(client: Client, manifest: Pod) -> AsyncIterator[Pod]:
+    """Create a pod, and delete it after the block. This also holds if the caller is cancelled while the pod
+    is being created or deleted."""
+    created: list[Pod] = []
+
+    async def create() -> None:
+        created.append(await client.create(manifest))
+
+    try:
+        await uninterrupted(create())
+        yield created[0]
+    finally:
+        if created:
+            await uninterrupted(_delete(client, created[0]))
+
+
+async def _delete(client: Client, pod: Pod) -> None:
+    with suppress(NotFoundError):
+        await client.delete(Pod, pod.metadata.name, pod.metadata.namespace, grace_period_seconds=0)
 
 
 async def helpers_of(client: Client, namespace: str, claims: Collection[str]) -> list[Pod]:

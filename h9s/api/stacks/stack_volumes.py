@@ -66,6 +66,9 @@ ARCHIVE, PACK, UNPACK, LIST = "/h9s/archive", "pack", "unpack", "list"
 END_OF_NAMES = "."
 #: `replace` writes a line, and reads an archive whose folder `TOP` becomes the content of the pod's claim.
 REPLACE, TOP = "replace", "files"
+#: `browse PATH SEARCH` lists a folder of a helper pod's volume, and `read PATH MAX_BYTES` writes a file or a
+#: folder of it. The node deletes the pod afterwards. `kubelet/volumes/file_reader.py` has the details.
+BROWSE, READ = "browse", "read"
 #: In the refusal of a command that is unknown, or that the pod may not run.
 NOT_FOR_TRANSFER = "is not meant for this transfer of files"
 

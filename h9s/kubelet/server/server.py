@@ -47,6 +47,7 @@ from h9s.kubelet.runtime.interface import (
 )
 from h9s.kubelet.runtime.observed import ObservedContainer, State
 from h9s.kubelet.saved_logs.saver import LogSaver
+from h9s.kubelet.server.file_reads import FileReads
 from h9s.kubelet.server.host_folder_service import FoldersServer
 from h9s.kubelet.server.streaming import drain_requests, relay, relay_exec, whole_input
 from h9s.kubelet.stats.reports import NodeReports
@@ -75,6 +76,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         pushes: Pushes | None = None,
         image_id: Callable[[str, str], Awaitable[str]] | None = None,
         saved_logs: LogSaver | None = None,
+        file_reads: FileReads | None = None,
     ) -> None:
         """Create the service. With `is_secure`, the port has TLS, and callers need a client certificate."""
         self._desired = desired
@@ -83,6 +85,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         self._pushes = pushes
         self._image_id = image_id
         self._saved_logs = saved_logs
+        self._file_reads = file_reads
         self._runtime = runtime
         self._clock = clock
         self._is_secure = is_secure
@@ -119,10 +122,13 @@ class PodsServer(api_pb2_grpc.PodsServicer):
                 raise InvalidError("the first message of an exec must have start, with a command")
             # This is no program of the container, but a request to transfer the files of its volumes.
             if first.start.command[0] == stack_volumes.ARCHIVE:
-                if first.start.command[1:] == [stack_volumes.REPLACE]:
-                    await self._replace(first.start, requests, context)
-                else:
-                    await self._archive(first.start, requests, context)
+                match first.start.command[1:]:
+                    case [stack_volumes.REPLACE]:
+                        await self._replace(first.start, requests, context)
+                    case [stack_volumes.BROWSE | stack_volumes.READ, _, _]:
+                        await self._read_files(first.start, requests, context)
+                    case _:
+                        await self._archive(first.start, requests, context)
                 return
             session = await self._start(first.start)
         except H9sError as error:
@@ -167,6 +173,17 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         # The wait that `_relay_exec` describes happens here, so that it does not keep pods stopped.
         if start.keep_open:
             await asyncio.Event().wait()
+
+    async def _read_files(
+        self, start: api_pb2.ExecRequest.Start, requests: AsyncIterator[api_pb2.ExecRequest], context: Context
+    ) -> None:
+        """List a folder of a volume, or send a file or a folder. This reads as root, so it needs a helper
+        pod."""
+        pod = self._pod(start.namespace, start.pod)
+        if self._file_reads is None or not stack_volumes.is_helper(pod):
+            raise RefusedError(f"pod {start.pod!r} {stack_volumes.NOT_FOR_TRANSFER}")
+        async with self._file_reads.session(pod, start.command[1:]) as session:
+            await _relay_exec(session, requests, context, keep_open=False)
 
     async def _replace(
         self, start: api_pb2.ExecRequest.Start, requests: AsyncIterator[api_pb2.ExecRequest], context: Context

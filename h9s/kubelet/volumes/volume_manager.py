@@ -23,6 +23,7 @@ from types import MappingProxyType
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api.access import token_volume
+from h9s.api.stacks.stack_volumes import is_helper
 from h9s.api.volumes.storage import nfs_export
 from h9s.api.workloads import pods
 from h9s.client.caches.object_watches import ObjectReader
@@ -96,6 +97,8 @@ class VolumeManager:
         self._written: dict[str, dict[str, payload.Payload]] = {}
         #: Pods whose volumes could not be removed so far.
         self._stuck: set[str] = set()
+        #: What each helper pod of a transfer has mounted, by uid.
+        self._helper_mounts: dict[str, str] = {}
 
     def has(self, uid: str) -> bool:
         """Return whether there is anything of that pod."""
@@ -178,13 +181,22 @@ class VolumeManager:
         for an invalid subPath."""
         if not container.volume_mounts:
             return ()
-        return await asyncio.to_thread(self._mounts, pod, container, volume_paths, env, nfs_sources)
+        mounts = await asyncio.to_thread(self._mounts, pod, container, volume_paths, env, nfs_sources)
+        if mounts and is_helper(pod):
+            self._helper_mounts[pod.metadata.uid] = mounts[0].host_path
+        return mounts
+
+    def mounted_by_helper(self, uid: str) -> str:
+        """Return the path on this host that a transfer's helper pod has mounted. It is "" unless this process
+        has started the pod's container."""
+        return self._helper_mounts.get(uid, "")
 
     async def remove(self, uid: str) -> bool:
         """Remove everything of that pod. Return whether that succeeded; if not, `uids` still lists the
         pod."""
         self._fs_group_applied = {key for key in self._fs_group_applied if key[0] != uid}
         self._written.pop(uid, None)
+        self._helper_mounts.pop(uid, None)
         is_unmounted = await self.nfs.remove(uid)
         is_removed = not self.has(uid) or await asyncio.to_thread(self._remove, uid)
         if self._replicated is not None:
