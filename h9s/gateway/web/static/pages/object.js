@@ -22,6 +22,7 @@ import { href, route } from "../core/router.js";
 import Events from "../object/events.js";
 import { listHref, locate } from "../object/locate.js";
 import Summary from "../object/summary.js";
+import { mayReadFiles } from "../storage/file-rights.js";
 
 await useStyles(new URL("../styles/object.css", import.meta.url));
 
@@ -29,8 +30,8 @@ await useStyles(new URL("../styles/object.css", import.meta.url));
 const ENDINGS = ["Crashing", "Restarting", "Failed", "Retrying", "Last run failed"];
 const Actions = lazy(() => import("../object/actions.js"));
 const History = lazy(() => import("../object/history.js"));
-// Without `kinds`, every kind has the tab.
-/** @type {{path: string, label: string, component: Component, kinds?: string[]}[]} */
+// Without `kinds`, every kind has the tab. A tab that is not offered has no link, and explains why if it is opened.
+/** @type {{path: string, label: string, component: Component, kinds?: string[], isOffered?(object): boolean}[]} */
 const TABS = [
   { path: "", label: "Summary", component: Summary },
   { path: "events", label: "Events", component: Events },
@@ -42,6 +43,13 @@ const TABS = [
     kinds: WITH_PODS.slice(0, -1),
   },
   { path: "usage", label: "Usage", component: lazy(() => import("../object/usage.js")), kinds: [...WITH_PODS, "Node"] },
+  {
+    path: "files",
+    label: "Files",
+    component: lazy(() => import("../storage/files.js")),
+    kinds: ["PersistentVolumeClaim"],
+    isOffered: (claim) => !cluster.isPast && mayReadFiles(claim),
+  },
   { path: "yaml", label: "YAML", component: lazy(() => import("../object/yaml.js")) },
   { path: "history", label: "History", component: History },
 ];
@@ -106,8 +114,9 @@ function present(object, resource) {
   // An object without a uid, such as a measurement, is computed: it can only be read.
   const isStored = Boolean(object.metadata.uid);
   const fits = ({ path, kinds = null }) => (isStored ? !kinds || kinds.includes(resourceOf(object)?.kind) : !path);
-  const offered = TABS.filter(fits);
-  const tab = offered.find(({ path }) => path === route.segments[4]) ?? offered[0];
+  const fitting = TABS.filter(fits);
+  const tab = fitting.find(({ path }) => path === route.segments[4]) ?? fitting[0];
+  const offered = fitting.filter((each) => each === tab || !each.isOffered || each.isOffered(object));
   const actions =
     isStored && !cluster.isPast && h("div", { class: "object-actions" }, h(Actions, { object, resource }));
   return [
