@@ -64,6 +64,7 @@ from h9s.kubelet.pod_workers.run_options_generator import RunOptionsGenerator
 from h9s.kubelet.pod_workers.worker_context import WorkerContext
 from h9s.kubelet.pod_workers.workers import PodWorkers
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
+from h9s.kubelet.process.exec_attach import start_script
 from h9s.kubelet.replication.host import ReplicationHost
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.replication.path_watch import PathWatch
@@ -255,7 +256,7 @@ class Howbelet:
         self._volumes = VolumeManager(
             data_dir, may_mount=may_mount, nfs=nfs, replicated=self._replication, pools=self._pools.disks
         )
-        self.file_reads = FileReads(client, self.desired, self._volumes)
+        self.file_reads = FileReads(client, self.desired, self._volumes, start_script)
         self._sockets = DockerSockets(self.context, self._volumes)
         self._run_options = RunOptionsGenerator(
             self._objects,

@@ -8,7 +8,7 @@ import os
 import signal
 import struct
 import termios
-from collections.abc import AsyncGenerator, Callable, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
 from pathlib import Path
@@ -16,7 +16,7 @@ from subprocess import DEVNULL, PIPE
 
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.kubelet.kernel.kill_session import kill_session
-from h9s.kubelet.kernel.oom_scores import OWN_FILE
+from h9s.kubelet.kernel.oom_scores import OWN_FILE, is_protected
 from h9s.kubelet.process.images import PYTHON
 from h9s.kubelet.process.logs import read_log
 from h9s.kubelet.process.records import read_json
@@ -215,6 +215,13 @@ class ProcessExec:
                 data = data[os.write(self._terminal, data) :]
             except BlockingIOError:
                 await _ready(self._terminal, write=True)
+
+
+async def start_script(arguments: Sequence[str]) -> ProcessExec:
+    """Run a Python file with its arguments on this machine, outside of any container."""
+    # The script must not inherit the howbelet's protection from the OOM killer, if that has any.
+    score = 0 if is_protected() else None
+    return await ProcessExec.start(ExecOptions([*PYTHON, *arguments]), env={}, cwd=Path("/"), oom_score=score)
 
 
 def _prepare_child(oom_score: int | None) -> None:

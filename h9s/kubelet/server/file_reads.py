@@ -8,20 +8,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from pathlib import Path
 
 from h9s._pb.core_pb2 import Pod
 from h9s.api.workloads import pods
 from h9s.client.client import Client
 from h9s.concurrency.tasks import cancel_and_wait, uninterrupted
 from h9s.errors import H9sError, InvalidError, NotFoundError, OverloadedError
-from h9s.kubelet.kernel import oom_scores
 from h9s.kubelet.pods.desired_pods import DesiredPods
-from h9s.kubelet.process.exec_attach import ProcessExec
-from h9s.kubelet.process.images import PYTHON
-from h9s.kubelet.runtime.interface import ExecOptions, ExecSession
+from h9s.kubelet.runtime.interface import ExecSession
 from h9s.kubelet.volumes import file_reader
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 
@@ -35,7 +31,15 @@ _POD_CHECK_SECONDS = 0.5
 class FileReads:
     """The readers of one node."""
 
-    def __init__(self, client: Client, desired: DesiredPods, volumes: VolumeManager) -> None:
+    def __init__(
+        self,
+        client: Client,
+        desired: DesiredPods,
+        volumes: VolumeManager,
+        start_script: Callable[[Sequence[str]], Awaitable[ExecSession]],
+    ) -> None:
+        """`start_script` runs a Python file with its arguments on this machine."""
+        self._start_script = start_script
         self._client = client
         self._desired = desired
         self._volumes = volumes
@@ -51,12 +55,9 @@ class FileReads:
         volume = self._volumes.mounted_by_helper(pod.metadata.uid)
         if not volume:
             raise InvalidError(f"the node has restarted since pod {pod.metadata.name!r} began: try again")
-        options = ExecOptions([*PYTHON, file_reader.__file__, volume, *arguments])
-        # The reader must not inherit the howbelet's protection from the OOM killer.
-        score = 0 if oom_scores.is_protected() else None
         self._readers += 1
         try:
-            reader = await ProcessExec.start(options, env={}, cwd=Path("/"), oom_score=score)
+            reader = await self._start_script([file_reader.__file__, volume, *arguments])
             guard = asyncio.create_task(self._end_with_pod(reader, pod.metadata.uid))
             try:
                 yield reader
