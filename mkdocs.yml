@@ -88,6 +88,7 @@ nav:
       - web/index.md
       - web/stacks.md
       - web/storage-and-backups.md
+      - web/volume-files.md
   - Networking:
       - networking/services.md
       - networking/dns.md

@@ -144,6 +144,7 @@ OWN_RESOURCES: tuple[Resource, ...] = (
     Resource(OWN_VERSION, "StackAction", "stackactions", True, ("create",)),
     Resource(OWN_VERSION, "Submission", "submissions", False, ("create",)),
     Resource(OWN_VERSION, "Undo", "undos", False, ("create",)),
+    Resource(OWN_VERSION, "VolumeFiles", "volumefiles", True, ("get",)),
 )
 
 

@@ -207,6 +207,9 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
                 await context.write(response)
         except grpc.aio.AioRpcError as error:
             raise howbelet_error(error, node, address) from error
+        except grpc.aio.InternalError as error:
+            # gRPC raises this if the caller leaves while a write waits for it, as in a cancelled download.
+            raise UnavailableError("the stream to the caller has broken") from error
         finally:
             call.cancel()
 

@@ -32,6 +32,7 @@ from h9s.gateway.own_api.history.reads import serve_diffs, serve_history, serve_
 from h9s.gateway.own_api.history.undo import serve_undo
 from h9s.gateway.own_api.progress import UpdateAnswers
 from h9s.gateway.own_api.raft import Raft
+from h9s.gateway.own_api.volume_files import VolumeFiles
 from h9s.gateway.request import ApiRequest
 from h9s.programs.worker_processes import Workers
 
@@ -80,6 +81,7 @@ def handlers(
             _submit, definitions=definitions, workers=workers, pushes=pushes, answers=answers, clock=clock
         ),
         "Undo": serve_undo,
+        "VolumeFiles": VolumeFiles().serve,
     }
 
 

@@ -140,6 +140,11 @@ _OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {
     "nodeusages": (Attributes("list", METRICS_GROUP, "nodes"),),
     "podusages": (Attributes("list", METRICS_GROUP, "pods"),),
     "savedlogs": (Attributes("get", "", "pods", "log"),),
+    "volumefiles": (
+        Attributes("get", "", "persistentvolumeclaims"),
+        *(Attributes(verb, "", "pods") for verb in ("create", "get", "delete")),
+        Attributes("create", "", "pods", "exec"),
+    ),
     "history": (),
     # A section whose source the user may not read has only that problem.
     "settinggroups": (),

@@ -34,6 +34,7 @@ kinds:
   TokenRequest: Asks for a token of a ServiceAccount.
   TokenReview: Asks whether a token is valid, and whose it is.
   Undo: A request to make objects as they were at an earlier revision.
+  VolumeFiles: The entries of one folder of a claim's volume. With the parameter download, a file or a folder.
 
 # For a field of this name in any type, unless `fields` says more.
 common:

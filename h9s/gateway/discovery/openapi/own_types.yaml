@@ -42,6 +42,19 @@ DiagnosisNode:
   name: [string, "The name of the node."]
   fails: ["[]string", "Each constraint of the pod that the node fails, with numbers."]
 
+VolumeFiles:
+  metadata: [meta.ObjectMeta, "Its name is that of the claim."]
+  total: [int64, "How many entries the folder has, or how many of them match the search."]
+  entries: ["[]VolumeEntry", "The first 2,000 of them by name, with folders first."]
+
+VolumeEntry:
+  name: [string, "The name, for people to read. Bytes that are not UTF-8 are replaced."]
+  path: [string, "The exact path in the volume, percent-encoded for the parameter path."]
+  type: [string, "Folder, File, Link, or Special for a socket, a pipe or a device."]
+  modified: [string, "When it was last changed."]
+  size: [int64, "The bytes of a file."]
+  target: [string, "Where a link points."]
+
 SavedLog:
   metadata: [meta.ObjectMeta, "The name is ID.NODE."]
   nodeName: [string, "The node that keeps the log."]

@@ -76,6 +76,7 @@ _OWN_FAILURES = {
     ("replicas.h9s.io", "get"): (404,),
     ("revisions.h9s.io", "get"): (200, 404),
     ("savedlogs.h9s.io", "get"): (404,),
+    ("volumefiles.h9s.io", "get"): (400, 404),
 }
 #: Several requests in one turn of the event loop take less time than each in its own.
 _CONNECTIONS = 16

@@ -40,6 +40,8 @@ const PATHS = {
   leave: "M6 2.5H3v11h3M6.5 8H14M11 5l3 3-3 3",
   lock: "M3.5 7h9v6.5h-9zM5.5 7V4.8a2.5 2.5 0 0 1 5 0V7",
   follow: "M8 2.5v11M4 9.5l4 4 4-4",
+  folder: "M1.75 3h4.5l1.5 2h6.5v8H1.75z",
+  file: "M3.5 1.75h5.5l3.5 3.5v9h-9zM9 1.75v3.5h3.5",
   download: "M8 2v8M4.5 6.8L8 10.3l3.5-3.5M2.5 13.5h11",
   copy: "M5.5 5.5h8v8h-8zM10.5 3.3v-.8h-8v8h.8",
   trash: "M2.5 4.2h11M6 4.2V2.3h4v1.9M4 4.2l.6 9.5h6.8l.6-9.5",
