@@ -89,6 +89,7 @@ nav:
       - web/index.md
       - web/stacks.md
       - web/storage-and-backups.md
+      - web/volume-files.md
   - Networking:
       - networking/ingress.md
       - networking/certificates.md

@@ -149,6 +149,7 @@ OWN_RESOURCES: tuple[Resource, ...] = (
     Resource(OWN_VERSION, "Submission", "submissions", False, ("create",)),
     Resource(OWN_VERSION, "SyncAction", "syncactions", False, ("create",)),
     Resource(OWN_VERSION, "Undo", "undos", False, ("create",)),
+    Resource(OWN_VERSION, "VolumeFiles", "volumefiles", True, ("get",)),
 )
 
 

@@ -147,6 +147,11 @@ _OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {
     # For the Secret kube-system/h9s-notify. A change also needs the right to write it.
     **dict.fromkeys(("recipients", "recipientactions"), (Attributes("get", "", "secrets"),)),
     "savedlogs": (Attributes("get", "", "pods", "log"),),
+    "volumefiles": (
+        Attributes("get", "", "persistentvolumeclaims"),
+        *(Attributes(verb, "", "pods") for verb in ("create", "get", "delete")),
+        Attributes("create", "", "pods", "exec"),
+    ),
     "history": (),
     # A section whose source the user may not read has only that problem.
     "settinggroups": (),
