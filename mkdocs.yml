@@ -88,8 +88,10 @@ nav:
   - Web page:
       - web/index.md
       - web/stacks.md
+      - web/git.md
       - web/storage-and-backups.md
       - web/volume-files.md
+      - web/people.md
   - Networking:
       - networking/ingress.md
       - networking/certificates.md

@@ -19,6 +19,7 @@ from h9s._pb.sync_pb2 import Sync, SyncSpec, SyncStatus
 from h9s.api.stacks import syncs
 from h9s.cli.commands.sync import access, views
 from h9s.cli.errors import confirm, print_warning
+from h9s.cli.interruptions import if_interrupted
 from h9s.cli.options import DURATION, group, output_option, pass_session, timeout_option
 from h9s.cli.printers.objects import print_document
 from h9s.cli.resources.read import watch_object
@@ -311,7 +312,8 @@ async def _run_after(
         click.echo(f"sync {name} {done}")
     if syncs.is_paused(before):
         return
-    after = await _await_run(before, timeout, client)
+    with if_interrupted(f"the run goes on: see `howbectl sync ls {name}`"):
+        after = await _await_run(before, timeout, client)
     status = after.status
     old_folders = {each.path: each for each in before.status.folders}
     if status.error:
