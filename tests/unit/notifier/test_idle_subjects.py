@@ -1,6 +1,7 @@
 """A problem that ends because somebody has turned its subject off is no recovery."""
 
 import pytest
+from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, DeploymentSpec, StatefulSet, StatefulSetSpec
 from h9s._pb.batch_pb2 import CronJob, CronJobSpec
@@ -15,7 +16,7 @@ from h9s.notifier.webhook import sentence
 
 META = ObjectMeta(name="web", namespace="shop")
 MARKED = ObjectMeta(name="web", namespace="shop", annotations={STOPPED: "1"})
-DELETED = ObjectMeta(name="web", namespace="shop", deletion_timestamp={"seconds": 1})
+DELETED = ObjectMeta(name="web", namespace="shop", deletion_timestamp=Timestamp(seconds=1))
 
 
 @pytest.mark.parametrize(

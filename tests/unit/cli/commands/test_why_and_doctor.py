@@ -135,7 +135,7 @@ def test_why_names_a_majority_that_is_lost_while_it_asks(cluster, howbectl, monk
 def test_a_risk_to_an_ingress_does_not_silence_its_outage(cluster):
     async def subjects(client):
         seen = await Observer(client, namespace="shop", warn=pytest.fail).observe()
-        return [each.name for each in seen.problems if each.kind == "Ingress" and seen.has(each)]
+        return [each.name for each in seen.problems if each.kind == "Ingress" and not seen.end_of(each)]
 
     servers = [{"name": "n2", "shared": {"vip": "192.0.2.9"}}]
     for each in (named(ClusterSettings, "cluster", status={"servers": servers}), deepcopy(SERVER), ingress()):
