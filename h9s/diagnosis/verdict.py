@@ -158,6 +158,7 @@ class Verdict(NamedTuple):
             "cause": sentence(self.cause),
             "nextStep": sentence(self.next_step),
             "suggestsLog": self.suggests_log,
+            "log": self.log and self.log._asdict(),
             "evidence": list(map(one_line, self.evidence)),
             "chain": [each._asdict() for each in self.chain],
             "nodes": [{"name": name, "fails": list(fails)} for name, fails in self.nodes],

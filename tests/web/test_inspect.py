@@ -196,6 +196,7 @@ def test_a_viewer_sees_a_pods_usage_but_gets_no_terminal(open_page: Any, api: Ap
     page.goto(tab("Pod", namespace, "web", "terminal"))
     expect(page.get_by_text("You may not open a terminal here")).to_be_visible()
     page.get_by_role("link", name="Usage").click()
+    expect(page.get_by_role("link", name="Terminal")).to_have_count(0)
     memory = page.get_by_role("slider", name="Memory usage")
     expect(memory).to_have_attribute("aria-valuetext", re.compile(r"Used [1-9][\d.,]* [KM]iB"))
     expect(page.get_by_role("figure").last).to_contain_text("Request 8 MiB · Limit 64 MiB")

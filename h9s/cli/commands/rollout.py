@@ -21,7 +21,6 @@ from h9s.cli.options import group, objects_argument, pass_session, selector_opti
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.printers.tables import align
 from h9s.cli.printers.verdicts import verdict_text
-from h9s.cli.resources.last_lines import last_lines
 from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_arguments
 from h9s.cli.resources.read import Query, check_query, read_arguments, watch_object
 from h9s.cli.resources.waiting import waiting_for
@@ -29,6 +28,7 @@ from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
 from h9s.client.objects.served_objects import get_object
 from h9s.concurrency.tasks import abandon, cancel_and_wait
+from h9s.diagnosis.last_lines import last_lines
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.rollouts import RolledOut, progress
 from h9s.diagnosis.verdict import State

@@ -15,12 +15,12 @@ from h9s.cli.errors import print_warning
 from h9s.cli.options import all_namespaces_option, command, objects_argument, output_option, pass_session
 from h9s.cli.printers.objects import print_document
 from h9s.cli.printers.verdicts import verdict_text
-from h9s.cli.resources.last_lines import last_lines
 from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_arguments
 from h9s.cli.resources.read import Query, check_query, read_arguments
 from h9s.cli.session import Session
 from h9s.cli.silent_components import silent_components
 from h9s.diagnosis.clocks import WRONG_CLOCK, without_nodes_of
+from h9s.diagnosis.last_lines import last_lines
 from h9s.diagnosis.network_paths import unexplained_servers
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.verdict import Subject, Verdict, diagnosis_document, subject_of

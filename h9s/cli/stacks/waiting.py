@@ -14,8 +14,8 @@ from h9s._pb.core_pb2 import Event
 from h9s._pb.services_pb2 import Service
 from h9s.api.stacks.stack_labels import ROLLBACK
 from h9s.cli.errors import print_warning
-from h9s.cli.resources.last_lines import last_lines
 from h9s.client.retry import is_retriable
+from h9s.diagnosis.last_lines import last_lines
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.stacks import ServiceState, service_state
 from h9s.diagnosis.verdict import State, one_line, sentence

@@ -10,6 +10,7 @@ from aiohttp import web
 from h9s.api.fields import FieldRequirement
 from h9s.api.kinds import ApiObject
 from h9s.client.objects.history import Point
+from h9s.diagnosis.last_lines import last_lines
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.stacks import STACK
 from h9s.diagnosis.verdict import Subject, diagnosis_document, subject_of
@@ -20,12 +21,13 @@ from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import StatusError, bad_request
 from h9s.stacks.standing import of_stack_with_history
 
-_FIELDS = ("kind", "name", "at")
+_FIELDS = ("kind", "name", "at", "lastLines")
 _COLUMNS = ("Name", "State", "Cause", "Next Step")
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
-    """Get the diagnosis `KIND.NAME`, or list those of a kind. Without a kind, list all that is unwell."""
+    """Get the diagnosis `KIND.NAME`, or list those of a kind. Without a kind, list all that is unwell. With
+    `lastLines=true`, a named diagnosis also has the end of its log, which is read with the user's rights."""
     matches = metadata_filter(request, _FIELDS)
     fields = selected_fields(request, _FIELDS)
     kind = fields.get("kind", "")
@@ -36,6 +38,9 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
             raise StatusError(404, "NotFound", "a diagnosis is named KIND.NAME, such as deployment.web")
     elif name and not kind:
         raise bad_request("the field selector name needs kind")
+    wants_lines = "lastLines" in fields
+    if wants_lines and (fields["lastLines"] != "true" or not (name and request.namespace) or "at" in fields):
+        raise bad_request("lastLines must be true, needs a name and a namespace, and does not work with at")
     # Without `at`, revision and time are 0, which means now.
     point = await find_point(request.client, fields["at"]) if "at" in fields else Point(0, 0.0)
     reader = Reader(request.client, revision=point.revision, now=point.time, run=asyncio.to_thread)
@@ -54,8 +59,13 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
         diagnosed += await reader.unwell(request.namespace)
         # Warn of the resources that the user may not list, if there are any.
         request.warnings += filter(None, [reader.left_out(request.namespace)])
+    log: Document = {}
+    # A name and a namespace select one subject at most.
+    if wants_lines and diagnosed:
+        lines = await last_lines(request.client, request.namespace, diagnosed[0][1])
+        log = {"lastLines": lines} if lines else {}
     documents = (
-        diagnosis_document(subject, each if name else each.abridged()) for subject, each in diagnosed
+        diagnosis_document(subject, each if name else each.abridged()) | log for subject, each in diagnosed
     )
     items = await asyncio.to_thread(lambda: [each for each in documents if request.name or matches(each)])
     return await send_items(request, items, columns=_COLUMNS, rows=_rows)

@@ -57,6 +57,7 @@ interface Health {
   hasState: boolean;
   nextStep?: string;
   suggestsLog?: boolean;
+  log?: { pod: string; container: string; previous: boolean };
   evidence?: string[];
   chain?: { kind: string; namespace: string; name: string }[];
   nodes?: { name: string; fails: string[] }[];

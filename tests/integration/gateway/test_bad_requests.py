@@ -128,6 +128,7 @@ OWN_PARAMETERS = [
     *(f"{OWN}/{plural}?fieldSelector=kind=" for plural in ("revisions", "diffs", "diagnoses")),
     *(f"{OWN}/{plural}?continue=" for plural in ("revisions", "diffs")),
     *(f"{OWN}/changes?resources=pods&{name}=" for name in ("after", "at")),
+    f"{IN_DEFAULT}/diagnoses?fieldSelector=kind=pod,name=a,lastLines=",
     f"{OWN}/revisions?limit=",
     f"{OWN}/history/",
     f"{OWN}/replicas?sampleSeconds=",

@@ -1,9 +1,10 @@
 // The page of one object of any kind: its header, its tabs, and what to show when it is not there.
 
 import { healthOf } from "../cluster/health.js";
+import { mayOn } from "../cluster/permissions.js";
 import { WITH_PODS, ownersOf, referenceTo } from "../cluster/relations.js";
-import { objectHref, resourceOf } from "../cluster/resources.js";
-import { cluster } from "../cluster/state.js";
+import { RESOURCES, objectHref, resourceOf } from "../cluster/resources.js";
+import { cluster, podsOf } from "../cluster/state.js";
 import {
   emptyState,
   errorState,
@@ -19,6 +20,7 @@ import { icon } from "../components/icons.js";
 import { lazy } from "../components/lazy.js";
 import { h, useStyles } from "../core/dom.js";
 import { href, route } from "../core/router.js";
+import { lastLines } from "../logs/last-lines.js";
 import Events from "../object/events.js";
 import { listHref, locate } from "../object/locate.js";
 import Summary from "../object/summary.js";
@@ -93,12 +95,19 @@ function evidenceOf({ chain = [], evidence = [], nodes = [], unseen = [] }) {
 function cause(object, health, tab) {
   const hasLogs = ENDINGS.includes(health.label) && WITH_PODS.includes(resourceOf(object)?.kind);
   const link = hasLogs && tab.path !== "logs" && [" ", h("a", { href: objectHref(object, "logs") }, "Read the logs")];
+  const lines = tab.path !== "logs" && lastLines(object, health);
   return h(
     "div",
     { class: ["notice object-cause", health.level], role: "status" },
     icon(health.level),
-    h("div", null, h("p", null, text(health.cause), link), nextStep(health), evidenceOf(health)),
+    h("div", null, h("p", null, text(health.cause), link), lines, nextStep(health), evidenceOf(health)),
   );
+}
+
+function mayOpenTerminal(object) {
+  const mayExec = (metadata) => mayOn("create", RESOURCES.get("Pod"), { metadata }, "exec");
+  // A role may allow it only for some pods, by their names.
+  return mayExec({ namespace: object.metadata.namespace }) || podsOf(object).some((pod) => mayExec(pod.metadata));
 }
 
 function present(object, resource) {
@@ -106,7 +115,9 @@ function present(object, resource) {
   // An object without a uid, such as a measurement, is computed: it can only be read.
   const isStored = Boolean(object.metadata.uid);
   const fits = ({ path, kinds = null }) => (isStored ? !kinds || kinds.includes(resourceOf(object)?.kind) : !path);
-  const offered = TABS.filter(fits);
+  // Whoever follows a link to the terminal gets its tab, which says why there is none.
+  const isUsable = ({ path }) => path !== "terminal" || route.segments[4] === path || mayOpenTerminal(object);
+  const offered = TABS.filter(fits).filter(isUsable);
   const tab = offered.find(({ path }) => path === route.segments[4]) ?? offered[0];
   const actions =
     isStored && !cluster.isPast && h("div", { class: "object-actions" }, h(Actions, { object, resource }));

@@ -27,8 +27,10 @@ import { query } from "../core/async.js";
 import { h, useStyles } from "../core/dom.js";
 import { count, integer } from "../core/format.js";
 import { href, route } from "../core/router.js";
+import { lastLines } from "../logs/last-lines.js";
 import { capacityCard } from "../overview/capacity.js";
 import { drillCard } from "../overview/drill.js";
+import { withoutConsequences } from "../overview/problems.js";
 import { survivalCard } from "../overview/survival.js";
 import { leaderOf, raftHealth } from "../raft/health.js";
 
@@ -41,7 +43,7 @@ const OTHERS = [
 ];
 const LEVELS = ["ok", "busy", "warning", "error", "idle"];
 const CLUSTER_STATUS = { group: "h9s.io", plural: "clusterstatus", namespaced: false };
-const [PROBLEMS, EVENTS] = [6, 6];
+const [PROBLEMS, EVENTS, LOG_LINES] = [6, 6, 5];
 const POLL_MS = 2000;
 
 const isUnseen = (kind) => !cluster.list(kind).length && isHidden(kind, route.params.namespace);
@@ -64,7 +66,12 @@ const survey = memoized([...RESOURCES.keys()], () => {
   const others = OTHERS.flatMap((kind) => (kind === "Pod" ? unwellPods : topLevel(kind)));
   const judged = [...nodes, ...workloads, ...others, ...(route.params.namespace ? [] : topLevel("Namespace"))];
   const problems = ["error", "warning"].flatMap((level) => judged.filter((each) => each.health.level === level));
-  return { nodes: tally(nodes), workloads: tally(workloads), pods: tally(pods), problems };
+  return {
+    nodes: tally(nodes),
+    workloads: tally(workloads),
+    pods: tally(pods),
+    problems: withoutConsequences(problems),
+  };
 });
 
 /** Servers are not stored as objects, so their diagnoses come with the replicas. */
@@ -131,8 +138,14 @@ function controlPlaneTile(replicas) {
   );
 }
 
+function affectedLine(objects) {
+  const named = objects.map((each, index) => [index > 0 && ", ", each.kind, " ", objectLink(each)]);
+  return objects.length > 0 && h("p", { class: "muted small" }, "Also affected: ", named);
+}
+
 function problemsCard(problems, limit, showMore) {
-  const line = ({ object, health, link }) =>
+  // Each log costs requests, so only the first problems get theirs.
+  const line = ({ object, health, link, affected = [] }, index) =>
     h(
       "li",
       { key: object.metadata.uid },
@@ -147,7 +160,9 @@ function problemsCard(problems, limit, showMore) {
           h("span", { class: "muted small" }, [object.kind, object.metadata.namespace].filter(Boolean).join(" in ")),
         ),
         h("div", { class: "muted" }, text(health.cause)),
+        index < PROBLEMS && lastLines(object, health, LOG_LINES),
         nextStep(health, WITH_PODS.includes(object.kind) ? objectHref(object, "logs") : ""),
+        affectedLine(affected),
       ),
     );
   const more = h(

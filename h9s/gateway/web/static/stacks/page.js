@@ -23,6 +23,7 @@ import { h, useStyles } from "../core/dom.js";
 import { href, route } from "../core/router.js";
 import { NAME, STATUS, USED_BY, linkTo, muted } from "../lists/columns.js";
 import { sizeOf } from "../lists/wording.js";
+import { lastLines } from "../logs/last-lines.js";
 import { serviceButtons, stackButtons } from "./actions.js";
 import { followStacks, healthIn, stackHref } from "./api.js";
 import { confirmHost, isFromGit, mayDeploy } from "./changes.js";
@@ -176,11 +177,18 @@ export function StackPage({ namespace, name }, signal) {
     const advice = isUnwell(health) && nextStep(health, isLogs ? "" : stackHref(place, "logs"));
     // The refusal has a notice of its own, which says more.
     const isOnlyRefused = Boolean(stack.status.refusal) && health.label === "Update refused";
+    const lines = !isLogs && lastLines(subject, health);
     return [
       error && notice("warning", "This may be out of date: ", text(error.message)),
       health.cause &&
         !isOnlyRefused &&
-        notice(health.level, h("p", null, text(health.cause)), advice, isUnwell(health) && rollbackButton(stack)),
+        notice(
+          health.level,
+          h("p", null, text(health.cause)),
+          lines,
+          advice,
+          isUnwell(health) && rollbackButton(stack),
+        ),
       failedRestoreNotice(stack),
       rehearsalNotice(stack),
       !isLogs && refusalNotice(stack, isOnlyRefused && nextStep(health)),

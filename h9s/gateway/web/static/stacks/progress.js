@@ -4,6 +4,7 @@ import { notice, status, text, withCode } from "../components/basics.js";
 import { confirmAction } from "../components/overlays.js";
 import { h, redraw } from "../core/dom.js";
 import { capitalizedMessage } from "../core/format.js";
+import { lastLinesView } from "../logs/last-lines.js";
 import { asSentence } from "./preview.js";
 
 /** An update that is over sooner shows no progress. */
@@ -60,12 +61,6 @@ function progressView({ steps, isCommitted }) {
         : "The stack runs on as it is meanwhile. Closing this dialog or the page cancels the update.",
     ),
   );
-}
-
-/** The end of a failed service's log. */
-export function lastLinesView(lines) {
-  const props = { class: "stacks-log", tabindex: 0, role: "group", "aria-label": "Last lines of the log" };
-  return lines?.length > 0 && h("pre", { ...props, translate: "no" }, lines.join("\n"));
 }
 
 /** The service and the cause of a refusal. */

@@ -6,8 +6,9 @@ import { cluster } from "../cluster/state.js";
 import { age, notice, text } from "../components/basics.js";
 import { query } from "../core/async.js";
 import { h } from "../core/dom.js";
+import { lastLinesView } from "../logs/last-lines.js";
 import { lastSavedLines } from "../logs/saved.js";
-import { FAILED_STEPS, lastLinesView, refusalCause } from "./progress.js";
+import { FAILED_STEPS, refusalCause } from "./progress.js";
 
 const LINES = 10;
 /** A node saves the log a moment after the refusal, when the rehearsal's pod is removed. */
