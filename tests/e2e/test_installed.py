@@ -34,6 +34,13 @@ def test_the_wheel_has_every_file_of_the_package(wheel: Path):
         assert files - set(archive.namelist()) == set()
 
 
+def test_the_wheel_has_the_manual_without_its_pictures(wheel: Path):
+    pages = {f"h9s/manual/{path.relative_to(ROOT)}" for path in (ROOT / "docs").rglob("*.md")}
+    with ZipFile(wheel) as archive:
+        packed = {name for name in archive.namelist() if name.startswith("h9s/manual/")}
+    assert packed == {*pages, "h9s/manual/mkdocs.yml"}
+
+
 def test_the_wheel_knows_its_commit(wheel: Path):
     with ZipFile(wheel) as archive:
         assert GitCommit(*archive.read(f"h9s/{RECORD}").decode().split()) == commit_of(ROOT / "h9s")

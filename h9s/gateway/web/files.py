@@ -10,6 +10,7 @@ import asyncio
 import gzip
 import hashlib
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
@@ -21,7 +22,6 @@ from h9s.gateway.web import vendor
 
 STATIC = Path(__file__).with_name("static")
 
-#: Only files with these endings are served.
 MEDIA_TYPES = {
     ".css": "text/css; charset=utf-8",
     ".html": "text/html; charset=utf-8",
@@ -80,15 +80,16 @@ class _File:
 
 
 class Files:
-    """Keeps the files of `root` and of `vendor.FILES` in memory, and reads again those that change."""
+    """Keeps the files of `root` and of `vendor.FILES` in memory, and reads again those that change.
+    Only files with an ending in `media_types` are served."""
 
-    def __init__(self, root: Path = STATIC) -> None:
-        self._root = root
+    def __init__(self, root: Path = STATIC, media_types: Mapping[str, str] = MEDIA_TYPES) -> None:
+        self._root, self._media_types = root, media_types
         self._loaded: dict[str, _File] = {}
 
     async def serve(self, http: web.BaseRequest, name: str) -> web.Response:
         """Answer with the file at the relative path `name`. Raises StatusError."""
-        media_type = MEDIA_TYPES.get(PurePosixPath(name).suffix)
+        media_type = self._media_types.get(PurePosixPath(name).suffix)
         if media_type is None or not _NAME.fullmatch(name):
             raise unknown_path()
         if http.method not in ("GET", "HEAD"):
@@ -117,6 +118,10 @@ class Files:
         version = (status.st_ino, status.st_ctime_ns, status.st_size)
         if known and known.version == version:
             return known
-        content = path.read_bytes()
+        content = self._content(name, path)
         digest = hashlib.sha256(content).hexdigest()[:32]
         return _File(path, version, content, gzip.compress(content, 6, mtime=0), digest)
+
+    def _content(self, name: str, path: Path) -> bytes:  # noqa: ARG002 - the manual needs the name
+        """Return what is served for a file. This runs in a thread."""
+        return path.read_bytes()

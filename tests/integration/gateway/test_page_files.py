@@ -43,6 +43,16 @@ async def test_every_file_of_the_page_is_served(browser):
         assert answer.headers["X-Content-Type-Options"] == "nosniff"
 
 
+async def test_the_manual_is_served_with_the_policy_of_the_page(browser):
+    policy = (await browser.get("/ui/")).headers["Content-Security-Policy"]
+    for path in ("/ui/manual/", "/ui/manual/stacks/deploy.md"):
+        answer = await browser.get(path)
+        assert (answer.status, answer.headers["Content-Type"]) == (200, "text/html; charset=utf-8")
+        assert answer.headers["Content-Security-Policy"] == policy
+    for path in ("typo.md", "stacks", "site.css", "vendor/xterm.js", "%2e%2e/README.md", "..%2fREADME.md"):
+        assert (await browser.get(f"/ui/manual/{path}")).status == 404, path
+
+
 async def test_the_page_may_load_only_its_own_files(browser):
     headers = (await browser.get("/ui/")).headers
     assert headers["Content-Type"] == "text/html; charset=utf-8"

@@ -1,16 +1,21 @@
-// The search dialog: finds pages, and objects by name, kind, namespace or label.
+// The search dialog: finds pages by their title or subject, and stacks and objects by name, kind, namespace or label.
 
 import { matching } from "../cluster/filter.js";
 import { RESOURCES, objectHref } from "../cluster/resources.js";
-import { cluster } from "../cluster/state.js";
+import { STACK_LABEL, cluster, isOfRehearsal } from "../cluster/state.js";
 import { text } from "../components/basics.js";
 import { icon } from "../components/icons.js";
 import { openDialog } from "../components/overlays.js";
 import { h } from "../core/dom.js";
 import { href, navigate } from "../core/router.js";
-import { PAGES } from "../routes.js";
+import { PAGES, SEARCH_WORDS } from "../routes.js";
+import { STACK_KINDS, stackHref } from "../stacks/api.js";
 
+/** The gateway renders the manual of its own version at this address. */
+export const MANUAL = "manual/";
 const LIMIT = 12;
+/** What `rankOf` returns, the best first. */
+const RANKS = /** @type {const} */ ([0, 1, 2, 3]);
 // What people look for comes before what controllers have made.
 const LAST = ["Pod", "ReplicaSet", "EndpointSlice"];
 const KINDS = [...[...RESOURCES.keys()].filter((kind) => kind !== "Event" && !LAST.includes(kind)), ...LAST];
@@ -24,23 +29,51 @@ function rankOf(name, words) {
   return words.some((word) => name.includes(word)) ? 2 : 3;
 }
 
-function find(query) {
-  const word = query.trim().toLowerCase();
+/** The pages that have the query in their title, and those that have it only among their search words. */
+function findPages(words) {
   const pages = [...PAGES]
-    .filter(([path, page]) => path !== "object" && page.title.toLowerCase().includes(word))
-    .map(([path, page]) => ({ name: page.title, detail: "Page", href: href(`/${path}`) }));
-  const objects = word ? KINDS.flatMap((kind) => matching(cluster.all(kind), query)) : [];
-  const ranks = Map.groupBy(objects, (each) => rankOf(each.metadata.name.toLowerCase(), word.split(/\s+/)));
-  const found = [...ranks]
-    .sort(([one], [other]) => one - other)
-    .flatMap(([, ranked]) => ranked.slice(0, LIMIT))
-    .slice(0, LIMIT)
-    .map((object) => ({
-      name: object.metadata.name,
-      detail: [object.kind, object.metadata.namespace].filter(Boolean).join(" · "),
-      href: objectHref(object),
+    .filter(([path]) => path !== "object")
+    .map(([path, page]) => ({
+      name: page.title,
+      detail: "Page",
+      href: href(`/${path}`),
+      about: SEARCH_WORDS.get(path),
     }));
-  return [...pages, ...found].slice(0, LIMIT);
+  pages.push({ name: "Manual", detail: "Opens in a new tab", href: MANUAL, about: "help docs documentation" });
+  const hasTitle = ({ name }) => name.toLowerCase().includes(words.join(" "));
+  function isAbout({ name, about = "" }) {
+    const known = `${name} ${about}`.toLowerCase().split(" ");
+    return words.every((word) => known.some((each) => each.startsWith(word)));
+  }
+  return { titled: pages.filter(hasTitle), related: pages.filter((page) => !hasTitle(page) && isAbout(page)) };
+}
+
+/** A stack is not stored, so it is found by the label of its parts. */
+function findStacks(query) {
+  const stacks = new Map();
+  for (const part of STACK_KINDS.flatMap((kind) => cluster.all(kind))) {
+    const { namespace, labels } = part.metadata;
+    const name = labels?.[STACK_LABEL];
+    if (name && !isOfRehearsal(part))
+      stacks.set(`${namespace}/${name}`, { kind: "Stack", metadata: { namespace, name } });
+  }
+  return matching([...stacks.values()], query);
+}
+
+const resultOf = (object) => ({
+  name: object.metadata.name,
+  detail: [object.kind, object.metadata.namespace].filter(Boolean).join(" · "),
+  href: object.kind === "Stack" ? stackHref(object.metadata) : objectHref(object),
+});
+
+function find(query) {
+  const words = query.toLowerCase().split(/\s+/).filter(Boolean);
+  const { titled, related } = findPages(words);
+  if (!words.length) return titled.slice(0, LIMIT);
+  const objects = [...findStacks(query), ...KINDS.flatMap((kind) => matching(cluster.all(kind), query))];
+  const ranks = Map.groupBy(objects, (each) => rankOf(each.metadata.name.toLowerCase(), words));
+  const [exact, ...others] = RANKS.map((rank) => (ranks.get(rank) ?? []).slice(0, LIMIT).map(resultOf));
+  return [...titled, ...exact, ...related, ...others.flat()].slice(0, LIMIT);
 }
 
 function Search({ close }) {
@@ -48,7 +81,8 @@ function Search({ close }) {
 
   function open(result) {
     close();
-    navigate(result.href);
+    if (result.href === MANUAL) window.open(MANUAL, "_blank", "noopener");
+    else navigate(result.href);
   }
 
   function onkeydown(event) {

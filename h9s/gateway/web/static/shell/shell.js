@@ -23,7 +23,7 @@ import { h, redraw, withVisibleOverrides } from "../core/dom.js";
 import { capitalized, integer } from "../core/format.js";
 import { href, navigate, route, setParams } from "../core/router.js";
 import { PAGES } from "../routes.js";
-import { openSearch } from "./search.js";
+import { MANUAL, openSearch } from "./search.js";
 import { signOut } from "./sign-in.js";
 import { currentTheme, toggleTheme } from "./theme.js";
 import { TimeBar } from "./time-bar.js";
@@ -161,6 +161,7 @@ function sidebar(name, closeMenu) {
       { class: "brand" },
       h("img", { src: "icon.svg", alt: "", width: 24, height: 24 }),
       h("span", null, "h9s"),
+      h("a", { class: "link", href: MANUAL, target: "_blank" }, "Manual"),
       iconButton("close", "Close the menu", { onclick: closeMenu }),
     ),
     [...SECTIONS].map(([title, pages]) => [
@@ -181,7 +182,7 @@ function topBar(isMenuOpen, toggleMenu) {
   const options = [["", "All namespaces"], ...namespaces().map((name) => [name, name])];
   const onclick = () => {
     toggleMenu();
-    requestAnimationFrame(() => document.getElementById("navigation").querySelector("a").focus());
+    requestAnimationFrame(() => document.querySelector("#navigation ul").querySelector("a").focus());
   };
   return h(
     "div",
