@@ -243,3 +243,15 @@ async def test_a_restored_copy_shows_its_files_and_is_neither_edited_nor_rolled_
     assert await content(https)
     assert "restored copy" in await refusal(https, edit=True, ifRevision=2, variables={"TAG": "3"})
     assert "restored copy" in str((await act(https, action="Rollback")).body)
+
+
+async def test_an_unset_variable_stays_a_warning_beside_an_error(https):
+    text = "services:\n  web:\n    image: web\n    environment: {A: $UNSET}\n    portz: []\n"
+    error, warning = (await sent(https, text, dry_run=True))["problems"]
+    assert (error["severity"], error["line"], warning["severity"], warning["line"]) == (
+        "Error",
+        5,
+        "Warning",
+        4,
+    )
+    assert warning["message"].endswith("treated as empty: UNSET (web)")

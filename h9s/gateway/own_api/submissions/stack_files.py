@@ -64,6 +64,10 @@ def read_sent(spec: StackSpec, stored: RevisionContent | None, prefix: str) -> S
         sent.request = _request(spec, stored, prefix, sent)
     except (InvalidError, UsageError) as error:
         sent.error = error.message
+        # The message names unset variables as a likely cause of the error. They remain a warning.
+        if "warning" in error.details:
+            sent.warnings.append(error.details["warning"])
+            sent.error = error.details["problem"]
     return sent
 
 

@@ -16,7 +16,7 @@ const MODES = [
 ];
 const SUBTITLES = new Map([
   ["form", "Start an image, and keep it running."],
-  ["compose", "Deploy a Compose file as a new stack, as howbectl stack deploy does."],
+  ["compose", "Create a stack, as howbectl stack deploy does."],
   ["yaml", "Create or change any objects, as howbectl apply does."],
 ]);
 
@@ -24,7 +24,8 @@ export default function Run() {
   return () => {
     const mode = SUBTITLES.has(route.params.mode) ? route.params.mode : "form";
     const choose = (chosen) => setParams({ mode: chosen === "form" ? null : chosen });
-    const header = pageHeader("Run", SUBTITLES.get(mode), segmented("Input", MODES, mode, choose));
+    const title = mode === "compose" ? "Deploy a Compose file" : "Run";
+    const header = pageHeader(title, SUBTITLES.get(mode), segmented("Input", MODES, mode, choose));
     return h("div", { class: "stack" }, header, content(mode));
   };
 }

@@ -1,6 +1,6 @@
 // The result of a check, beside the editor: the problems, and what happens to each object.
 
-import { button, notice, objectLink, status, text } from "../components/basics.js";
+import { button, notice, objectLink, status, text, withCode } from "../components/basics.js";
 import { icon } from "../components/icons.js";
 import { h, useStyles } from "../core/dom.js";
 import { capitalizedMessage, count, integer, truncated } from "../core/format.js";
@@ -29,7 +29,7 @@ export function checkStatus({ result, error, isChecking, isWriting }, idle = "")
   return h("span", { class: "small", role: "status" }, state.label && status(state));
 }
 
-export const failure = ({ error }) => error && notice("error", text(capitalizedMessage(error.message)));
+export const failure = ({ error }) => error && notice("error", withCode(capitalizedMessage(error.message)));
 
 /** `onsubmit` gets the options of `submit`. */
 export function submitButton(submission, label, onsubmit) {
@@ -83,7 +83,7 @@ function problemRow(problem, onshow) {
     h(
       "div",
       null,
-      h("p", null, text(capitalizedMessage(message))),
+      h("p", null, withCode(capitalizedMessage(message))),
       h(
         "p",
         { class: "muted small" },
