@@ -207,6 +207,19 @@ def _lacks_value(word: str, with_value: Container[str]) -> bool:
     return False
 
 
+def _with_dry_run_value(args: list[str]) -> list[str]:
+    """Rewrite a `--dry-run` without a value to `--dry-run=client`, as kubectl understands it. Click would
+    take the next argument for the value, as in `delete --dry-run pod web`."""
+    result = list(args)
+    for position, word in enumerate(args):
+        if word == "--":
+            break
+        following = args[position + 1] if position + 1 < len(args) else ""
+        if word == "--dry-run" and following not in _DRY_RUNS:
+            result[position] = "--dry-run=client"
+    return result
+
+
 def _normalize(command: click.Command, ctx: click.Context, args: list[str]) -> list[str]:
     flags: dict[str, str | None] = {}
     value_options: set[str] = set()
@@ -216,6 +229,8 @@ def _normalize(command: click.Command, ctx: click.Context, args: list[str]) -> l
             flags.update(dict.fromkeys(param.opts, off))
         elif isinstance(param, click.Option):
             value_options.update(name for name in param.opts if not name.startswith("--"))
+            if "--dry-run" in param.opts:
+                args = _with_dry_run_value(args)
     try:
         return normalize_arguments(args, flags=flags, value_options=value_options)
     except ValueError as error:
@@ -360,11 +375,13 @@ gateway_options = combined(
         help="Reach the gateways at this address, such as that of a load balancer or a tunnel.",
     ),
 )
+_DRY_RUNS = ("none", "client", "server")
 dry_run_option = click.option(
     "--dry-run",
-    type=click.Choice(["none", "client", "server"]),
+    type=click.Choice(_DRY_RUNS),
     default="none",
-    help="Print what would be done, without doing it. With `server`, the cluster also validates the request.",
+    help="Print what would be done, without doing it. Without a value, it means `client`. With `server`, the "
+    "cluster also validates the request.",
 )
 strict_option = click.option(
     "--strict",

@@ -74,12 +74,10 @@ def apply_command(
     try:
         application = read_application(session, filenames, if_revision=if_revision, **options)
     except ComposeFileError as error:
-        has_manifest_options = (
-            any(map(options.get, ("selector", "prune", "strict"))) or output or dry_run == "client"
-        )
+        has_manifest_options = any(map(options.get, ("selector", "prune", "strict"))) or output
         is_plain = not has_manifest_options
         deploy_compose_files(
-            error, filenames, is_plain=is_plain, dry_run=dry_run == "server", if_revision=if_revision
+            error, filenames, is_plain=is_plain, dry_run=dry_run != "none", if_revision=if_revision
         )
         return
     steps = session.run(partial(application, dry_run=dry_run))

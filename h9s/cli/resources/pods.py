@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -12,7 +13,7 @@ from h9s.api.labels import Selector
 from h9s.api.workloads.pods import container_names, default_container, is_active
 from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.read import Query, read_argument
-from h9s.errors import CommandError, UsageError
+from h9s.errors import CommandError, ForbiddenError, NotFoundError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -27,13 +28,28 @@ async def find_pods(client: Client, argument: ObjectArgument, namespace: str) ->
 
     Raises NotFoundError, UsageError for a kind that has no pods, NoPodsError if there are no pods yet.
     """
-    found: Any = (await read_argument(client, argument, Query(namespace))).objects[0]
+    try:
+        found: Any = (await read_argument(client, argument, Query(namespace))).objects[0]
+    except NotFoundError as error:
+        # People who come from Compose name the service.
+        if argument.kind.kind == "Pod" and (kind := await _workload_kind(client, argument.name, namespace)):
+            raise NotFoundError(f"{error.message}; did you mean {kind}/{argument.name}?") from error
+        raise
     if isinstance(found, core_pb2.Pod):
         return [found]
     listing = await client.list(core_pb2.Pod, namespace, label_selector=pod_selector(found))
     if not listing.items:
         raise NoPodsError(f"{argument} has no pods")
     return sorted(listing.items, key=lambda pod: (not is_active(pod), pod.metadata.name))
+
+
+async def _workload_kind(client: Client, name: str, namespace: str) -> str:
+    """Return the kind of a workload of this name, such as `deployment`, or "" if the user sees none."""
+    for cls in (apps_pb2.Deployment, apps_pb2.StatefulSet, apps_pb2.DaemonSet, batch_pb2.Job):
+        with suppress(NotFoundError, ForbiddenError):
+            await client.get(cls, name, namespace)
+            return kind_of(cls).singular
+    return ""
 
 
 def pod_selector(message: Any) -> str:

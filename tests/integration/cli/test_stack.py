@@ -220,6 +220,9 @@ def test_apply_deploys_a_compose_file_and_routes_go_with_their_labels(howbectl: 
     labels = {"traefik.http.routers.web.rule": "Host(`a.test`)"}
     routed = {"name": "routed", "services": {"web": {"image": "a", "expose": [80], "labels": labels}}}
     Path("routed.yaml").write_text(json.dumps(routed))
+    for option in ("--dry-run", "--dry-run=client", "--dry-run=server"):
+        assert "ingress.networking.k8s.io/web created" in run(f"apply -f routed.yaml {option}")
+    assert "routed" not in run("get namespaces -o name")
     applied = howbectl("apply -f routed.yaml")
     assert "ingress.networking.k8s.io/web created" in applied.stdout
     assert "no machine serves the stack's Ingresses" in applied.stderr

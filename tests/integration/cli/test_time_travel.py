@@ -193,3 +193,20 @@ def test_a_pods_immutable_spec_stays_and_that_is_said(howbectl):
     result = howbectl(f"undo pod {name} --to-revision {first}")
     assert result.exit_code == 1
     assert "cannot replace the present one" in result.stderr
+
+
+def test_the_history_leaves_out_the_status_unless_it_is_asked_for(howbectl, web):
+    name, _ = web
+    howbectl(f"scale deploy {name} --replicas 3")
+    for number in range(1, 5):
+        patch = json.dumps({"status": {"replicas": number}})
+        patched = howbectl(f"patch deploy {name} --subresource=status --type=merge -p", patch)
+        assert patched.exit_code == 0, patched.stderr
+
+    newest = howbectl(f"history deploy {name} --limit 1")
+    assert newest.lines[1:] == ["    spec.replicas: 1 -> 3"]
+    assert "--limit 0 shows all" in newest.stderr
+    assert "--status shows them" in newest.stderr
+    everything = howbectl(f"history deploy {name} --status")
+    assert (everything.lines[1], everything.stderr) == ("    status.replicas: 3 -> 4", "")
+    assert len(json.loads(howbectl(f"history deploy {name} -o json").stdout)) == 6
