@@ -256,3 +256,20 @@ def test_the_drain_of_a_node_that_is_lost_for_its_paths_ends_without_a_word_from
     result = howbectl(f"drain n1 --timeout {scaled(10)}s")
     assert result.lines == ["node/n1 cordoned", "pod/a evicted", "node/n1 drained"]
     assert "does not wait for its pods to stop" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("tmpfs", "medium", "is_data"),
+    [
+        ("/run\n/cache/:size=64m", "Memory", False),
+        ("/run", "Memory", True),
+        ("", "Memory", True),
+        ("/cache", "", True),
+    ],
+)
+def test_the_tmpfs_of_a_stack_is_no_data(tmpfs: str, medium: str, is_data: bool) -> None:
+    pod = owned("a")
+    pod.metadata.annotations["h9s.io/tmpfs"] = tmpfs
+    pod.spec.volumes.add(name="volume-0", empty_dir={"medium": medium})
+    pod.spec.containers[0].volume_mounts.add(name="volume-0", mount_path="/cache")
+    assert bool(select_pods([pod], DrainOptions()).errors) == is_data
