@@ -98,7 +98,7 @@ def test_a_cause_and_the_tag_of_an_image_are_readable_on_a_laptop(api, namespace
     page.goto(f"#/stacks/{namespace}/shop")
     cause = row(page, "web").locator(".list-cause")
     expect(cause).to_contain_text("code 3")
-    assert cause.bounding_box()["width"] > 250
+    assert cause.evaluate("element => element.offsetWidth") > 250
     expect(row(page, "worker").get_by_text("shop:2.14.1")).to_be_in_viewport(ratio=1)
 
 

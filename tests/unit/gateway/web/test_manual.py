@@ -59,7 +59,7 @@ def test_a_table_has_no_inline_style():
 
 def test_the_menu_is_open_at_the_current_page(tmp_path):
     (tmp_path / "docs").mkdir()
-    (tmp_path / "docs/b.md").write_text("# The `b` & c\n")
+    (tmp_path / "docs" / "b.md").write_text("# The `b` & c\n")
     (tmp_path / "mkdocs.yml").write_text("nav: [Start: [First: a.md], More: [Deep: [b.md]]]")
     contents = read_contents(tmp_path)
     assert contents[1] == Entry("More", entries=[Entry("Deep", entries=[Entry("The b & c", "b.md")])])
@@ -70,7 +70,7 @@ def test_the_menu_is_open_at_the_current_page(tmp_path):
 
 def test_a_copy_of_the_package_finds_its_own_manual_and_no_stale_page(tmp_path):
     (tmp_path / "manual/docs").mkdir(parents=True)
-    (tmp_path / "manual/docs/removed.md").touch()
+    (tmp_path / "manual/docs" / "removed.md").touch()
     manual_files.copy(ROOT / "h9s", tmp_path)
     assert manual_files.files_of(tmp_path).keys() == manual_files.files_of(ROOT / "h9s").keys()
     assert read_contents(manual_files.root_of(tmp_path)) == read_contents(ROOT)
