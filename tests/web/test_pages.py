@@ -15,7 +15,7 @@ UNLABELLED = """[...document.querySelectorAll(".table td:not(.list-name:first-ch
 
 def addresses(page: Page) -> list[str]:
     page.goto("#/")
-    links = page.locator("#navigation a")
+    links = page.locator("#navigation li a")
     expect(links.first).to_be_attached()
     found: list[str] = links.evaluate_all("links => links.map(link => link.hash)")
     assert len(found) > 10
