@@ -9,7 +9,7 @@ from pathlib import Path
 from h9s.errors import UsageError
 
 _ROOT = Path(__file__).resolve().parents[1]
-_SOURCE = ("h9s", "pyproject.toml", "setup.py", "README.md", "LICENSE")
+_SOURCE = ("h9s", "pyproject.toml", "setup.py", "README.md", "LICENSE", "docs", "mkdocs.yml")
 
 
 def unpack(commit: str, folder: Path, *, also: Sequence[str] = ()) -> None:

@@ -28,6 +28,7 @@ from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.api.stacks.stack_volumes import is_helper, is_of_companion, may_hold_data
 from h9s.api.volumes import host_folders, replication, smb, storage
 from h9s.api.workloads import pods
+from h9s.api.workloads.tmpfs_volumes import tmpfs_volumes
 from h9s.backups.state import SavedState
 from h9s.placement.node_affinity import matches_any
 from h9s.placement.volume_matching import node_affinity_terms
@@ -219,7 +220,7 @@ class Inventory:
         elif wish or any(name in listed_volumes(pod, *backups.INCLUDED_VOLUMES) for pod, name in mounts):
             self._take_as_folder(part, volume, mounts, wish)
         else:
-            return f"{_location(volume.spec)}; the claim's annotation {backups.INCLUDE}=true includes it"
+            return f"{_location(volume.spec)}; to include it, annotate the claim with {backups.INCLUDE}=true"
         self.parts.append(part)
         return ""
 
@@ -266,9 +267,11 @@ class Inventory:
                         self.warnings.append(f"{_title(pod)} asks for {share}, but no backup has SMB shares")
                 if volume.name in wanted:
                     self._add_folder(pod, volume)
+                elif volume.name in tmpfs_volumes(pod):
+                    continue
                 elif _may_have_data(volume) and not self._claim_of_folder(pod, volume):
                     annotation = f"{backups.INCLUDED_VOLUMES[0]}={_word(pod, volume)}"
-                    cure = f"the pod's annotation {annotation} includes it"
+                    cure = f"to include it, annotate the pod with {annotation}"
                     yield f"{title}: {_location(_source_of(volume))}; {cure}"
 
     def _add_folder(self, pod: Pod, volume: Volume) -> None:

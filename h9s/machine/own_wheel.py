@@ -10,7 +10,7 @@ from pathlib import Path
 from zipfile import ZIP_DEFLATED, ZipFile
 
 import h9s
-from h9s import git_commit
+from h9s import git_commit, manual_files
 from h9s.errors import UsageError
 from h9s.machine.launchers import kept_wheel, own_version
 
@@ -43,6 +43,8 @@ def _package_files(package: Path) -> Iterator[tuple[str, bytes]]:
         inside = path.relative_to(package)
         if path.is_file() and not any(part == "__pycache__" or part.startswith(".") for part in inside.parts):
             yield f"h9s/{inside}", path.read_bytes()
+    for name, path in manual_files.files_of(package).items():
+        yield f"h9s/{name}", path.read_bytes()
     yield f"h9s/{git_commit.RECORD}", str(git_commit.commit_of(package)).encode()
 
 

@@ -43,9 +43,17 @@ class Reason:
     #: What the filter objects to: a taint, a resource, a device, labels as `a=b,c=d`, or what a volume
     #: needs.
     subject: str = ""
+    #: Whether the pod's volume exists, and the node cannot reach it.
+    is_data_elsewhere: bool = False
 
     def __str__(self) -> str:
         return self.detail
+
+    @property
+    def is_regardless_of_other_pods(self) -> bool:
+        """Whether the node would refuse the pod even if no other pod wanted to run there."""
+        fixed = ("architecture", "nodeAffinity", "nodeSelector", "ready", "schedulable", "taints", "version")
+        return self.is_data_elsewhere or self.filter in fixed
 
 
 Filter = Callable[[PodRequirements, ObservedNode], list[Reason]]

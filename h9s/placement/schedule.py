@@ -44,6 +44,11 @@ class Unschedulable:
     #: The reason, where it does not depend on the node.
     cause: str = ""
 
+    @property
+    def is_regardless_of_other_pods(self) -> bool:
+        """Whether every node would refuse the pod even if no other pod wanted to run there."""
+        return all(any(each.is_regardless_of_other_pods for each in it.reasons) for it in self.rejections)
+
     def summary(self) -> str:
         """Return a line such as `0/3 nodes are available: 1 node(s) were unschedulable, 2 Insufficient cpu.`
 

@@ -313,12 +313,14 @@ def _bind_claim(state: _ClaimState, node: ObservedNode, taken: set[str]) -> Clai
     if state.bound_volume is not None:
         if _can_use(state.bound_volume, node):
             return ClaimBinding(state.claim)
-        detail = f"volume {state.bound_volume.metadata.name} of claim {name} cannot be used here"
+        home = state.bound_volume.metadata.labels.get(storage.HOSTNAME_LABEL, node.name)
+        place = "cannot be reached from this node" if home == node.name else f"is on {home}"
         return Reason(
             "volumes",
             "node(s) didn't match PersistentVolume's node affinity",
-            detail,
+            f"the data of claim {name} {place}",
             subject="reach its volume",
+            is_data_elsewhere=True,
         )
     if state.selected_node:
         if state.selected_node == node.name:
@@ -349,7 +351,8 @@ def _bind_replicated(state: _ClaimState, volume: Volume, node: ObservedNode) -> 
     name = state.claim.metadata.name
     if not _can_use(volume, node):
         detail = f"no up-to-date copy of the volume of claim {name}"
-        return Reason("volumes", f"node(s) had {detail}", detail, subject=f"reach its volume ({detail})")
+        need = f"reach its volume ({detail})"
+        return Reason("volumes", f"node(s) had {detail}", detail, subject=need, is_data_elsewhere=True)
     terms = volume_matching.node_affinity_terms(volume) or ()
     # A replicated volume is mounted on one node at a time. A pod on a node without a copy cannot be using it,
     # so that node does not count.

@@ -181,12 +181,24 @@ class Planner:
         # The index `pending` has the pods without a node, all under the key True.
         short = filter(self._lacks_room, self._copy.pending.get(True))
         losers = {title(self._workloads.of(pod).key()) for pod in short}
-        losers |= {
-            title(each.object) for each in outcome.findings if each.reason in ("DoesNotFit", "Refused")
-        }
+        unfit = {title(each.object) for each in outcome.findings if each.reason in ("DoesNotFit", "Refused")}
+        losers |= unfit - self._without_any_node() if unfit else set()
         losers |= {title(each.workload) for each in outcome.pods if each.fate == PREEMPTED}
         winners = {title(each.workload) for each in outcome.pods if each.fate == STARTS} if losers else set()
         self._is_contested |= bool(winners) and len(winners | losers) > 1
+
+    def _without_any_node(self) -> set[str]:
+        """Return the workloads whose pending pods no node would take even if it were empty, as when their
+        data is on a drained node. They compete with nobody."""
+        hopeless, others = set(), set()
+        for pod in filter(pods.is_unschedulable, self._copy.pending.get(True)):
+            refusal = self._copy.scheduling.try_pod(pod)
+            workload = title(self._workloads.of(pod).key())
+            if not isinstance(refusal, str) and refusal.is_regardless_of_other_pods:
+                hopeless.add(workload)
+            else:
+                others.add(workload)
+        return hopeless - others
 
     def _lacks_room(self, pod: Pod) -> bool:
         """Return whether the pod is unschedulable, and some node refuses it for lack of resources."""

@@ -92,6 +92,7 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/gateway": "properties api access kubernetes web comparison fuzzing long-waits patroni",
     "h9s/gateway/web": "api web page-machines",
     "h9s/git_commit.py": "local upgrade",
+    "h9s/manual_files.py": "local web",
     "h9s/machine_parts": f"local {_INSTALLED}",
     "h9s/ingress": "properties ingress network hosts long-waits churn",
     "h9s/kubelet": "properties sim nodes formats kubernetes hosts churn",

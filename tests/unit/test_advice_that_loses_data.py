@@ -51,6 +51,7 @@ LASTING_CONDITIONS = {
     "apiserver/succession.py": "the cluster was restored elsewhere, and the user wants to keep that one",
     "backups/restore_plan/data.py": ASKED,
     "cli/commands/stack/controls.py": ASKED,
+    "cli/commands/volume/__init__.py": ASKED,
     "cli/commands/volume/replication_commit.py": ASKED,
     "cli/stacks/checkpoints.py": ASKED,
     "compose/conversion/volume_drivers.py": ASKED,

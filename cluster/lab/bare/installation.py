@@ -57,6 +57,7 @@ def copy_installation(lab: BareLaboratory, names: Iterable[str], archive: bytes)
 def _copy_checkout(lab: BareLaboratory, name: str) -> None:
     """Give a host the source, as `git clone` does."""
     files = ["--exclude=__pycache__", "h9s", "scripts", "pyproject.toml", "README.md", "LICENSE"]
+    files += ["setup.py", "docs", "mkdocs.yml"]
     archive = pipe_through(["tar", "--create", f"--directory={SOURCE}", *files])
     lab.run(name, "mkdir", "-p", _CHECKOUT)
     pipe_through(lab.command(name, ["tar", "--extract", f"--directory={_CHECKOUT}"]), archive)

@@ -10,6 +10,7 @@ from h9s._pb import api_pb2, core_pb2
 from h9s.api.nodes import drain_guards
 from h9s.api.objects import controller_of
 from h9s.api.workloads import pods
+from h9s.api.workloads.tmpfs_volumes import tmpfs_volumes
 from h9s.client import operations
 
 #: The pause before the next attempt if a disruption budget refuses an eviction, in seconds.
@@ -109,5 +110,5 @@ def _has_data(pod: core_pb2.Pod, *, only_durable: bool) -> bool:
     return any(
         not only_durable or (each.name in written and each.empty_dir.medium != "Memory")
         for each in pod.spec.volumes
-        if each.HasField("empty_dir")
+        if each.HasField("empty_dir") and each.name not in tmpfs_volumes(pod)
     )

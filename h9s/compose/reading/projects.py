@@ -154,8 +154,10 @@ def _project(
         if loader.stray_characters:
             refuse([loader.stray_characters[0], error.message])
         # A variable that is not set is the likely cause of the error, so it is named first.
-        refuse([*loader.unset_variables({}), error.message])
-        raise
+        if unset := loader.unset_variables({}):
+            both = InvalidError(f"{unset[0]}\n{error.message}")
+            raise both.with_details(warning=unset[0], problem=error.message) from error
+        raise InvalidError(error.message) from error
     services = model["services"]
     known = {profile for service in services.values() for profile in service.get("profiles", ())}
     warnings += (

@@ -54,7 +54,8 @@ def read_stored(
             )
             move_to_secrets(project, source)
     except InvalidError as error:
-        raise InvalidError(source.readable(error.message)) from None
+        details = {key: source.readable(text) for key, text in error.details.items()}
+        raise InvalidError(source.readable(error.message)).with_details(**details) from None
     return project, source
 
 

@@ -33,7 +33,7 @@ def test_a_folder_that_is_left_out_is_named_once_with_the_way_to_include_it():
     found = Inventory(State(*stack()))
     assert not found.parts
     assert [each for each in found.not_covered if "/srv/a" in each] == [
-        "claim shop/host-srv-a: host path /srv/a; the claim's annotation h9s.io/backup=true includes it"
+        "claim shop/host-srv-a: host path /srv/a; to include it, annotate the claim with h9s.io/backup=true"
     ]
 
 

@@ -44,7 +44,7 @@ def test_a_path_means_the_same_when_a_mount_is_added(wish, above):
     ("mount", "advice"), [("/srv/notes:/data", "/srv/notes"), (":/data", "/data"), ("/a,b:/data", "/data")]
 )
 def test_the_advice_names_a_path_that_works(mount, advice):
-    assert f"backup-volumes={advice} includes it" in inventory(notes("", mount)).not_covered[0]
+    assert inventory(notes("", mount)).not_covered[0].endswith(f"pod with h9s.io/backup-volumes={advice}")
     assert len(inventory(notes(advice, mount)).parts) == 1
 
 
@@ -60,3 +60,11 @@ def test_a_claim_is_included_and_excluded_by_its_path():
     assert not inventory(
         *claim_with_volume("a"), notes("/data", "a:/data", key=backups.EXCLUDED_VOLUMES)
     ).parts
+
+
+def test_a_tmpfs_is_not_among_what_a_backup_lacks():
+    pod = notes("", ":/cache")
+    pod.spec.volumes[0].empty_dir.medium = "Memory"
+    assert "volume-0" in str(inventory(pod).not_covered)
+    pod.metadata.annotations["h9s.io/tmpfs"] = "/cache:size=1048576"
+    assert "volume-0" not in str(inventory(pod).not_covered)

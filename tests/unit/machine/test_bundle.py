@@ -27,6 +27,7 @@ def wheel(tmp_path_factory):
 def test_the_own_wheel_is_complete_and_always_the_same(wheel, tmp_path):
     assert wheel.programs == tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
     assert wheel.can_repair
+    assert {"h9s/manual/mkdocs.yml", "h9s/manual/docs/index.md"} < set(ZipFile(wheel.path).namelist())
     assert not any(name.endswith(".pyc") for name in ZipFile(wheel.path).namelist())
     assert Wheel.read(own_wheel(tmp_path)).digest == wheel.digest
 

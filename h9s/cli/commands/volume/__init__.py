@@ -29,7 +29,7 @@ from h9s.cli.options import group, pass_session, timeout_option
 from h9s.cli.session import Session
 from h9s.client.objects.served_objects import get_object, list_if_visible
 from h9s.clock import now_timestamp
-from h9s.errors import CommandError, ForbiddenError, NotFoundError
+from h9s.errors import CommandError, ForbiddenError, NotFoundError, UsageError
 from h9s.presentation.columns.snapshots import size_of
 from h9s.syntax.control_characters import printable
 from h9s.syntax.suggestions import suggestion
@@ -487,10 +487,15 @@ def remove(ctx: click.Context, names: tuple[str, ...]) -> None:
     session = ctx.ensure_object(Session)
     seen = session.run(lambda client: views.read_snapshots(client, session.namespace))
     only_groups = {it.metadata.name for it in seen.groups} - {it.metadata.name for it in seen.snapshots}
+    claims = session.run(lambda client: list_if_visible(client, PersistentVolumeClaim, session.namespace))
+    only_claims = {it.metadata.name for it in claims} - {it.metadata.name for it in seen.snapshots}
     references = []
     for name in names:
         if name.startswith(_GROUP) or name in only_groups:
             references.append(f"{_GROUPS}/{name.removeprefix(_GROUP)}")
+        elif _claim_name(name) in only_claims:
+            delete_claim = f"howbectl delete pvc {_claim_name(name)} -n {session.namespace}"
+            raise UsageError(f"{name} is a claim, not a snapshot: `{delete_claim}` deletes it, with its data")
         else:
             references.append(f"{_RESOURCE}/{name.removeprefix('snapshot/')}")
     _invoke(ctx, delete.delete_command, references)

@@ -28,10 +28,17 @@ Diagnosis:
   cause: [string, "The first cause, in one sentence for people."]
   nextStep: [string, "What to do. For a pod that finds no node: the smallest change that would place it."]
   suggestsLog: [bool, "Whether the next step includes reading a container's log."]
+  log: [DiagnosisLog, "The log that may say more, such as that of a crash."]
+  lastLines: ["[]string", "Only with the field selector lastLines=true and a name: the last ten lines of that log, or one line in parentheses that says why you cannot read it."]
   evidence: ["[]string", "The numbers, states and events that show the cause."]
   chain: ["[]DiagnosisSubject", "The objects that lead from the subject to the cause."]
   nodes: ["[]DiagnosisNode", "If a pod finds no node: each node; in a list, the first 10."]
   unseen: ["[]string", "Resources that might have told more, but that the user may not list."]
+
+DiagnosisLog:
+  pod: [string, "The name of the pod, which may be gone."]
+  container: [string, "The name of the container."]
+  previous: [bool, "Whether it is the log of the run before the present one."]
 
 DiagnosisSubject:
   kind: [string, "Its kind."]

@@ -23,3 +23,19 @@ export const PAGES = new Map([
   ["run", page("Run", () => import("./pages/run.js"))],
   ["object", page("Object", () => import("./pages/object.js"))],
 ]);
+
+/** What else people call the things on a page, for the search. A plural also matches its singular. */
+export const SEARCH_WORDS = new Map([
+  ["", "problems health dashboard"],
+  ["nodes", "machines servers drain reboot"],
+  ["stacks", "compose git repository repositories syncs domains hostnames host names variables"],
+  ["pods", "containers logs terminal shell"],
+  ["jobs", "cronjobs schedules"],
+  ["services", "domains hostnames host names ingresses ports https certificates"],
+  ["configuration", "secrets configmaps"],
+  ["storage", "volumes claims disks snapshots files"],
+  ["backups", "restores targets s3 sftp"],
+  ["people", "users colleagues accounts access roles tokens"],
+  ["notifications", "alerts e-mail email webhooks slack telegram discord ntfy"],
+  ["run", "deploy compose images manifests yaml"],
+]);

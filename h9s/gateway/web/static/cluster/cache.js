@@ -22,9 +22,9 @@ function termsOf(object) {
  * @param {Fields} diagnosis
  * @returns {Health}
  */
-export function healthFrom({ level, state, cause = "", nextStep, suggestsLog, evidence, chain, nodes, unseen }) {
+export function healthFrom({ level, state, cause = "", nextStep, suggestsLog, evidence, chain, nodes, unseen, log }) {
   const label = state ?? "Active";
-  return { level, label, hasState: Boolean(state), cause, nextStep, suggestsLog, evidence, chain, nodes, unseen };
+  return { level, label, hasState: Boolean(state), cause, nextStep, suggestsLog, evidence, chain, nodes, unseen, log };
 }
 
 /** Objects are never changed: a change replaces them. */

@@ -8,7 +8,7 @@ import { conditionsOf } from "./status.js";
 
 /** The worst level sorts first. */
 export const RANKS = { error: 0, warning: 1, busy: 2, ok: 3, idle: 4 };
-const DIAGNOSES = describeResource("h9s.io/v1", "Diagnosis", "diagnoses");
+export const DIAGNOSES = describeResource("h9s.io/v1", "Diagnosis", "diagnoses");
 const STATELESS = healthFrom({ level: "ok" });
 // A diagnosis comes a moment after its new object.
 const AWAITED = healthFrom({ level: "busy", state: "Checking" });
