@@ -28,6 +28,7 @@ from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.api.stacks.stack_volumes import is_helper, is_of_companion, may_hold_data
 from h9s.api.volumes import host_folders, replication, smb, storage
 from h9s.api.workloads import pods
+from h9s.api.workloads.tmpfs_volumes import tmpfs_volumes
 from h9s.backups.state import SavedState
 from h9s.placement.node_affinity import matches_any
 from h9s.placement.volume_matching import node_affinity_terms
@@ -267,6 +268,8 @@ class Inventory:
                         self.warnings.append(f"{_title(pod)} asks for {share}, but no backup has SMB shares")
                 if volume.name in wanted:
                     self._add_folder(pod, volume)
+                elif volume.name in tmpfs_volumes(pod):
+                    continue
                 elif _may_have_data(volume) and not self._claim_of_folder(pod, volume):
                     yield f"{title}: {_why_left_out(pod, volume)}"
 

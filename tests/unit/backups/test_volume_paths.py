@@ -49,7 +49,7 @@ def test_the_advice_names_a_path_that_works(mount, advice):
     assert len(inventory(notes(advice, mount)).parts) == 1
 
 
-def test_a_stacks_tmpfs_is_named_as_its_compose_file_names_it_and_gets_no_advice():
+def test_a_volume_in_memory_is_named_by_its_path_and_gets_no_advice():
     pod = notes("", ":/cache")
     pod.spec.volumes[0].empty_dir.medium = "Memory"
     [line, *_] = inventory(pod).not_covered
@@ -68,3 +68,11 @@ def test_a_claim_is_included_and_excluded_by_its_path():
     assert not inventory(
         *claim_with_volume("a"), notes("/data", "a:/data", key=backups.EXCLUDED_VOLUMES)
     ).parts
+
+
+def test_a_tmpfs_is_not_among_what_a_backup_lacks():
+    pod = notes("", ":/cache")
+    pod.spec.volumes[0].empty_dir.medium = "Memory"
+    assert "/cache" in str(inventory(pod).not_covered)
+    pod.metadata.annotations["h9s.io/tmpfs"] = "/cache:size=1048576"
+    assert "/cache" not in str(inventory(pod).not_covered)
