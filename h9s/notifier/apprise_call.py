@@ -19,6 +19,8 @@ from h9s.errors import H9sError
 _CAUSE_PREFIX = "Socket Exception: "
 #: Characters that a service may add to the title and the lines.
 _MARGIN = 20
+#: What Python says if a port has another encryption. One that expects TLS sends no greeting to other clients.
+_WRONG_ENCRYPTION = ("WRONG_VERSION_NUMBER", "STARTTLS extension not supported", "unexpectedly closed")
 
 
 class _Reasons(logging.Handler):
@@ -34,7 +36,10 @@ class _Reasons(logging.Handler):
             self.lines.append(text.removeprefix(_CAUSE_PREFIX).rstrip("."))
 
     def __str__(self) -> str:
-        return "; ".join(dict.fromkeys(self.lines)) or "Apprise gives no reason"
+        text = "; ".join(dict.fromkeys(self.lines))
+        if any(sign in text for sign in _WRONG_ENCRYPTION):
+            return f"{text}. Check that the encryption is the right one for this port"
+        return text or "Apprise gives no reason"
 
 
 def send(url: str, title: str, lines: Sequence[str], is_firing: bool) -> None:

@@ -26,6 +26,9 @@ _SECONDS = 25
 #: How many characters of the reason for a failure are shown.
 _LONGEST_REASON = 400
 _WORD = re.compile(r"\w{4,}")
+#: The parts of a URL that are no credential: the names of its parameters, and a mail server with its
+#: encryption. Their words also occur in errors, as in "STARTTLS extension not supported".
+_NO_CREDENTIAL = re.compile(r"^mailtos?://[\w.-]+(:\d+)?(?=\?)|^\w+://|[?&](mode|smtp)=[^&]*|[?&]\w+=")
 _TEST = "This is a test message from howbectl notify."
 
 
@@ -115,10 +118,10 @@ class Recipient:
             raise DeliveryError(f"{self.label} {reason}")
 
     def _without_credentials(self, text: str) -> str:
-        """Return the text as one short line, in which a star replaces each word of the URL that the label
-        does not show."""
-        after_scheme = self.url.partition("://")[2]
-        secret = {word.lower() for word in _WORD.findall(f"{after_scheme} {unquote(after_scheme)}")}
+        """Return the text as one short line, in which a star replaces each word of the URL that may be
+        part of a credential."""
+        private = _NO_CREDENTIAL.sub(" ", self.url)
+        secret = {word.lower() for word in _WORD.findall(f"{private} {unquote(private)}")}
         secret -= set(_WORD.findall(self.label.lower()))
         masked = _WORD.sub(lambda word: "*" if word[0].lower() in secret else word[0], text)
         return " ".join(masked.split())[:_LONGEST_REASON]

@@ -45,6 +45,9 @@ def _email(fields: Fields) -> str:
     user, password = fields.get("user", "").strip(), fields.get("password", "")
     if bool(user) != bool(password):
         raise InvalidError("enter both a user and a password, or neither")
+    # Python's smtplib signs in only with ASCII, and Apprise would not name that as the cause.
+    if not (user + password).isascii():
+        raise InvalidError("the user and the password can have only ASCII characters, so no é or ü")
     if user:
         query |= {"user": user, "pass": password}
     scheme = "mailto" if mode == "insecure" else "mailtos"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -41,15 +42,12 @@ async def change(
 ) -> None:
     """Save what `edit` makes of the present setting, or remove the setting if no destination is left.
 
-    A stored setting that is invalid counts as missing, so that saving repairs it. Raises H9sError.
+    Of a stored setting that is invalid, only the destinations are kept, so that saving repairs it. Raises
+    H9sError.
     """
 
     async def write(secret: Secret | None) -> None:
-        try:
-            old = setting_in(secret)
-        except InvalidError:
-            old = Notifications()
-        new = edit(old)
+        new = edit(Notifications() if secret is None else _repaired(secret))
         if problem := recipients_problem(new.recipients):
             raise InvalidError(f"the recipients {problem}")
         written = new.as_object()
@@ -63,6 +61,16 @@ async def change(
         await client.commit([operation], dry_run=dry_run)
 
     await read_merge_write(client, partial(read_secret, client), write)
+
+
+def _repaired(secret: Secret) -> Notifications:
+    """Return the setting. If it is invalid, return its destinations with the default options."""
+    with suppress(InvalidError):
+        return Notifications.of(secret)
+    urls = {key: entry for key, entry in secret.data.items() if key in ("webhook", "recipients")}
+    with suppress(InvalidError):
+        return Notifications.from_data(urls)
+    return Notifications()
 
 
 def with_destination(setting: Notifications, destination: Destination) -> Notifications:

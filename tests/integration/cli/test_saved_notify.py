@@ -167,3 +167,15 @@ async def test_recipients_are_kept_beside_the_webhook_and_one_that_fails_holds_u
             await client.delete(BackupTarget, "late")
     assert setting == table.Notifications(f"{url}2", recipients=(mailbox,))
     assert "s3cret" not in said
+
+
+async def test_saving_repairs_an_invalid_setting_and_keeps_its_destinations(config):
+    old, new = "ntfy://127.0.0.1:1/old", "ntfy://127.0.0.1:1/new"
+    secret = table.Notifications("http://127.0.0.1:1/hook", recipients=(old,)).as_object()
+    secret.data["after"] = b"two minutes"
+    async with as_admin(config) as client:
+        await client.create(secret)
+        await saved.change(client, lambda setting: saved.with_destination(setting, Recipient(new)))
+        repaired = saved.setting_in(await saved.read_secret(client))
+        await client.delete(Secret, NAME, NAMESPACE)
+    assert (repaired.url, repaired.recipients) == ("http://127.0.0.1:1/hook", (old, new))

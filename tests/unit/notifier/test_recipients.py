@@ -1,6 +1,7 @@
 """What recipients get from the real Apprise, and what its failures show."""
 
 import json
+import ssl
 import subprocess
 import sys
 
@@ -9,6 +10,7 @@ import requests
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
+from h9s import pki
 from h9s.diagnosis.verdict import Subject
 from h9s.errors import H9sError, InvalidError, UsageError
 from h9s.notifier import apprise_call
@@ -42,6 +44,69 @@ def posted(monkeypatch):
 
     monkeypatch.setattr(requests.Session, "send", answer)
     return seen
+
+
+@pytest.fixture
+def tls(tmp_path, monkeypatch):
+    """`tls()`: what a server encrypts with. By default, Apprise trusts its certificate on loopback."""
+    trusted = pki.create_ca("mail")
+    (tmp_path / "ca").write_bytes(trusted.certificate)
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca"))
+
+    def context(*, is_trusted=True, address="127.0.0.1"):
+        ca = trusted if is_trusted else pki.create_ca("other")
+        own = pki.issue(ca, common_name="mail", organization="mail", ip_addresses=[address], server=True)
+        own.save(tmp_path / "crt", tmp_path / "key")
+        result = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        result.load_cert_chain(tmp_path / "crt", tmp_path / "key")
+        return result
+
+    return context
+
+
+def mailbox(server, encryption):
+    fields = {**MAIL, "server": server.address, "password": PASSWORD, "encryption": encryption}
+    return Recipient(url_of("email", fields))
+
+
+@pytest.mark.parametrize("encryption", ["starttls", "ssl"])
+async def test_an_e_mail_is_sent_encrypted(tls, encryption):
+    with mail_server(MAIL["user"], PASSWORD, tls(), starttls=encryption == "starttls") as server:
+        await mailbox(server, encryption).test("lab")
+    assert (server.logins, len(server.messages)) == ([True], 1)
+
+
+@pytest.mark.parametrize("encryption", ["starttls", "ssl"])
+@pytest.mark.parametrize("flaw", [{"is_trusted": False}, {"address": "127.0.0.2"}])
+async def test_a_server_with_an_invalid_certificate_gets_no_password(tls, encryption, flaw):
+    with (
+        mail_server(MAIL["user"], PASSWORD, tls(**flaw), starttls=encryption == "starttls") as server,
+        pytest.raises(DeliveryError, match="certificate verify failed"),
+    ):
+        await mailbox(server, encryption).test("lab")
+    assert server.logins == []
+
+
+@pytest.mark.parametrize(("encryption", "cause"), [("starttls", "STARTTLS extension"), ("ssl", "SSL")])
+async def test_a_server_without_encryption_gets_no_password(encryption, cause):
+    with (
+        mail_server(MAIL["user"], PASSWORD) as server,
+        pytest.raises(DeliveryError, match=f"{cause}.*Check that the encryption"),
+    ):
+        await mailbox(server, encryption).test("lab")
+    assert server.logins == []
+
+
+@pytest.mark.parametrize(
+    ("url", "shown"),
+    [
+        ("mailtos://smtp.mail.test:587?smtp=smtp.mail.test&user=me&pass=s3cret", "user at smtp.mail.test: *"),
+        ("mailtos://me:s3cret@smtp.mail.test?user=me", "user at *.mail.*: *"),
+        ("tgram://s3cret?to=mail", "user at smtp.*.test: *"),
+    ],
+)
+def test_a_failure_keeps_its_words_but_for_those_that_may_be_a_credential(url, shown):
+    assert Recipient(url)._without_credentials("user at smtp.mail.test: s3cret") == shown
 
 
 async def test_an_e_mail_goes_through_the_given_server_with_any_password():
@@ -125,6 +190,7 @@ def test_a_url_cannot_send_out_a_file_of_the_server(posted, tmp_path):
         ("email", {**MAIL, "server": "smtp://s3cret"}, "HOST or HOST:PORT"),
         ("email", {**MAIL, "server": "mail:99999"}, "between 1 and 65535"),
         ("email", {**MAIL, "server": "mail"}, "both a user and a password"),
+        ("email", {**MAIL, "server": "mail", "password": "größe s3cret"}, "only ASCII"),
         ("email", {**MAIL, "to": "a@example.org, s3cret@example.org"}, "one e-mail address"),
         ("email", {**MAIL, "to": "a@" + "." * 10**6 + " "}, "longer than"),
         ("telegram", {"token": "s3cret", "chat": "1"}, "token must look like"),
