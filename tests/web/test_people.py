@@ -232,6 +232,52 @@ def test_the_form_names_ways_to_root_that_a_confinement_leaves_open(api, namespa
     api.delete(wide)
 
 
+def test_the_form_names_what_service_accounts_get_through_groups_and_own_roles(
+    api, namespace, name, page, console
+):
+    console.allow("status of 404.*/roles/missing")
+    deploy(api, namespace)
+    account = {"kind": "ServiceAccount", "name": "default", "namespace": namespace}
+    for role, resource in (("relabeler", "namespaces"), ("writer", "configmaps")):
+        rules = [{"apiGroups": [""], "resources": [resource], "verbs": ["patch"]}]
+        api.create(manifest(f"{RBAC}/v1", "Role", role, rules=rules), namespace)
+    for role in ("relabeler", "writer", "missing"):
+        own = binding("RoleBinding", role, role, account)
+        own["roleRef"]["kind"] = "Role"
+        api.create(own, namespace)
+    everybody = {"kind": "Group", "name": "system:serviceaccounts"}
+    wide = api.create(binding("ClusterRoleBinding", namespace, "cluster-admin", everybody))
+    try:
+        page.goto(f"#/stacks/{namespace}/shop")
+        ways = fill_form(page, name, "Edit").get_by_role("listitem").filter(has_text="service account")
+        expect(ways).to_contain_text(["Administrator of the whole cluster", "Role relabeler"])
+        expect(ways).to_have_count(2)
+    finally:
+        api.delete(wide)
+
+
+def test_the_list_warns_of_an_administrator_of_a_confined_namespace(api, namespace, name, page):
+    api.request("PATCH", f"/api/v1/namespaces/{namespace}", {"metadata": {"labels": {CONFINED: "true"}}})
+    api.create_user(name, "cluster-admin", namespace)
+    page.goto("#/people")
+    expect(person(page, name)).to_contain_text("can become root on the machines")
+
+
+def test_a_failure_names_the_access_that_is_gone_already(api, namespace, name, page, console):
+    console.allow("status of 503")
+    deploy(api, namespace)
+    for each in ("first", "second"):
+        api.create(binding("RoleBinding", each, "edit", {"kind": "User", "name": name}), namespace)
+    api.create(manifest("h9s.io/v1", "User", name))
+    page.route(re.compile("/rolebindings/second$"), lambda it: it.fulfill(status=503, json={"message": "no"}))
+    page.goto(f"#/stacks/{namespace}/shop")
+    dialog = fill_form(page, name, "View")
+    expect(dialog).to_contain_text("Loses: Edit")
+    submit(dialog).click()
+    expect(dialog.get_by_role("alert")).to_contain_text(f"taking {name} out of the role binding first")
+    assert roles_of(api, name, namespace) == ["edit"]
+
+
 def test_a_person_gets_a_second_stack_and_other_rights_with_the_same_token(api, namespace, name, page):
     deploy(api, namespace)
     api.create_user(name, "view", "default")

@@ -39,8 +39,10 @@ await useStyles(new URL("../styles/lists.css", import.meta.url));
 /** The page's stream of changes has neither Users nor bindings. */
 const POLL_MS = 5000;
 
-/** Whether the grant lets a person run pods in a namespace that is not confined. */
+/** Whether the grant lets a person run pods in a namespace that is not confined, or end its confinement. */
 function isUnconfined({ binding }) {
+  // For an administrator of the whole cluster, this goes without saying.
+  if (clusterRoleOf(binding) === "cluster-admin") return Boolean(binding.metadata.namespace);
   if (!["edit", "admin"].includes(clusterRoleOf(binding))) return false;
   if (!binding.metadata.namespace) return true;
   const namespace = cluster.get("Namespace", "", binding.metadata.namespace);

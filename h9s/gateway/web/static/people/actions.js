@@ -21,7 +21,9 @@ export function confirmNewToken(user, isOwn) {
     let token = await createToken(name, lifetime.seconds());
     if (values.revokeEarlier) {
       await createAgain(user);
-      token = await createToken(name, lifetime.seconds());
+      token = await createToken(name, lifetime.seconds()).catch((error) => {
+        throw new Error(`The earlier tokens are revoked, but no new one was made. Try again. Cause: ${error.message}`);
+      });
     }
     showToken(name, token, "/stacks");
   }

@@ -10,6 +10,8 @@ const RBAC = "rbac.authorization.k8s.io";
 const USERS = describeResource("h9s.io/v1", "User", "users", false);
 const BINDINGS = describeResource(`${RBAC}/v1`, "RoleBinding", "rolebindings");
 const CLUSTER_BINDINGS = describeResource(`${RBAC}/v1`, "ClusterRoleBinding", "clusterrolebindings", false);
+const ROLES = describeResource(`${RBAC}/v1`, "Role", "roles");
+const CLUSTER_ROLES = describeResource(`${RBAC}/v1`, "ClusterRole", "clusterroles", false);
 export const MERGE_PATCH = "application/merge-patch+json";
 
 /** It grows with each write, so that the list knows when to read again. */
@@ -43,6 +45,21 @@ export async function readPeople(signal) {
   const read = async (resource) => (await request(apiPath(resource), { signal })).items;
   const [users, local, everywhere] = await Promise.all([USERS, BINDINGS, CLUSTER_BINDINGS].map(read));
   return { users, bindings: [...everywhere, ...local] };
+}
+
+/**
+ * The rules of a binding's role. There are none if the role does not exist.
+ * @param {ApiObject} binding
+ * @param {AbortSignal} [signal]
+ */
+export async function readRules({ metadata, roleRef }, signal) {
+  const path = apiPath(roleRef.kind === "Role" ? ROLES : CLUSTER_ROLES, metadata.namespace, roleRef.name);
+  try {
+    return (await request(path, { signal })).rules ?? [];
+  } catch (error) {
+    if (error.code !== 404) throw error;
+    return [];
+  }
 }
 
 export async function readOwnName(signal) {

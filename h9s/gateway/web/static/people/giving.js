@@ -1,7 +1,7 @@
 // Gives a person access: plans it with dry runs, and then makes all of it or nothing.
 
-import { bind, createToken, createUser, deleteUser, readPeople, unbind } from "./api.js";
-import { bindingsBeyond, clusterRoleOf, grantsOf } from "./grants.js";
+import { bind, createToken, createUser, deleteUser, readPeople, readRules, unbind } from "./api.js";
+import { allowsRelabeling, bindingsOfAccounts, clusterRoleOf, grantsOf } from "./grants.js";
 import { confine, isOfSystem, planConfinement } from "./namespaces.js";
 
 /**
@@ -49,8 +49,18 @@ export async function planAccess({ name, role, namespace }, signal) {
     kept: grants.filter((grant) => !removed.includes(grant)),
     removed: removed.map((grant) => grant.binding),
     confinement: role === "edit" ? await planConfinement(namespace, signal) : null,
-    accountBindings: role === "edit" ? bindingsBeyond(bindings, namespace) : [],
+    accountBindings: role === "edit" ? await bindingsBeyond(bindings, namespace, signal) : [],
   };
+}
+
+/** The bindings that give a service account of the namespace rights outside it, or the right to end its confinement. */
+async function bindingsBeyond(bindings, namespace, signal) {
+  const found = [];
+  for (const binding of bindingsOfAccounts(bindings, namespace)) {
+    if (binding.metadata.namespace !== namespace) found.push(binding);
+    else if ((await readRules(binding, signal)).some((rule) => allowsRelabeling(rule, namespace))) found.push(binding);
+  }
+  return found;
 }
 
 function explainInvalidName(error) {
@@ -66,6 +76,8 @@ function explainInvalidName(error) {
  */
 export async function giveAccess({ name, role, namespace }, plan, { confines, seconds }) {
   const done = [];
+  // These steps come last, because they are not undone.
+  const removals = [];
   try {
     let token = null;
     if (plan.isNew) {
@@ -77,12 +89,16 @@ export async function giveAccess({ name, role, namespace }, plan, { confines, se
     if (confines) done.push({ what: "the confinement", undo: await confine(namespace, plan.confinement) });
     const binding = await bind(name, role, namespace);
     done.push({ what: `the role binding ${binding.metadata.name}`, undo: () => unbind(name, binding) });
-    for (const each of plan.removed) await unbind(name, each);
+    for (const each of plan.removed) {
+      await unbind(name, each);
+      removals.push(`taking ${name} out of the role binding ${each.metadata.name}`);
+    }
     return token;
   } catch (error) {
     // Without an answer, the binding may exist. Somebody who has a token must then not lose the confinement.
     const mayHaveAccess = !plan.isNew && [0, 504].includes(error.code);
     const left = mayHaveAccess ? done.map((step) => step.what) : await undoAll(done);
+    left.push(...removals);
     if (!left.length) throw error;
     throw new Error(`${error.message.replace(/\.?$/, ".")} This was not undone: ${left.join(", ")}.`);
   }

@@ -44,19 +44,34 @@ export function describeGrant({ binding, group }) {
   return `${rights} ${role === "cluster-admin" ? "of" : "in"} ${place}${group && `, through the group ${group}`}`;
 }
 
+/** The roles that every cluster gives to all service accounts. They only read what is no secret. */
+const HARMLESS_ROLES = [
+  "system:basic-user",
+  "system:discovery",
+  "system:public-info-viewer",
+  "system:service-account-issuer-discovery",
+];
+
 /**
- * The bindings that give a service account of the namespace rights outside it, or the right to end its
- * confinement. An editor can run a pod as any of these accounts.
+ * The bindings that apply to a service account of the namespace. An editor can run a pod as any of these accounts.
  * @param {ApiObject[]} bindings
  * @param {string} namespace
  */
-export function bindingsBeyond(bindings, namespace) {
+export function bindingsOfAccounts(bindings, namespace) {
+  const groups = ["system:authenticated", "system:serviceaccounts", `system:serviceaccounts:${namespace}`];
   function isAccount(subject, binding) {
     if (subject.kind === "User") return subject.name.startsWith(`system:serviceaccount:${namespace}:`);
-    if (subject.kind === "Group") return subject.name === `system:serviceaccounts:${namespace}`;
+    if (subject.kind === "Group") return groups.includes(subject.name);
     return (subject.namespace || binding.metadata.namespace) === namespace;
   }
   return bindings
-    .filter((binding) => binding.metadata.namespace !== namespace || clusterRoleOf(binding) === "cluster-admin")
+    .filter((binding) => !HARMLESS_ROLES.includes(clusterRoleOf(binding)))
     .filter((binding) => binding.subjects?.some((subject) => isAccount(subject, binding)));
+}
+
+/** Whether the rule of a role allows changing the namespace, and so ending its confinement. */
+export function allowsRelabeling({ apiGroups = [], resources = [], verbs = [], resourceNames = [] }, namespace) {
+  const has = (list, ...wanted) => list.some((each) => each === "*" || wanted.includes(each));
+  const hasName = !resourceNames.length || resourceNames.includes(namespace);
+  return has(apiGroups, "") && has(resources, "namespaces") && has(verbs, "update", "patch") && hasName;
 }
