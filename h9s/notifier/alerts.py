@@ -22,7 +22,7 @@ _SHORT_WAIT = 30.0
 class Observation:
     """What the cluster showed at one time. `existing` has all subjects that were seen, with or without a
     problem. `kinds` are the kinds of subjects that could be read. `idle` has the subjects that cannot have a
-    problem because somebody has turned them off, each with a clause such as "it was stopped"."""
+    problem because somebody has turned them off, each with words such as "was stopped"."""
 
     problems: Mapping[Subject, Verdict]
     existing: Set[Subject]
@@ -33,19 +33,21 @@ class Observation:
         """Return why a subject has no problem, or "" if it is well. For NAME/TOPIC, NAME counts."""
         whole = subject._replace(name=subject.name.split("/")[0])
         if subject not in self.existing and whole not in self.existing:
-            return "it no longer exists"
+            return "no longer exists"
         return self.idle.get(whole, "")
 
 
 @dataclass(frozen=True)
 class Alert:
-    """One line of a message. A resolved alert has a cause only if its subject is gone or turned off."""
+    """One line of a message."""
 
     subject: Subject
     is_firing: bool
     cause: str = ""
     next_step: str = ""
     evidence: tuple[str, ...] = ()
+    #: For a resolved alert whose subject has not recovered: what became of it, such as "was stopped".
+    ending: str = ""
 
 
 class AlertTracker:
@@ -75,7 +77,7 @@ class AlertTracker:
             if subject not in firing and now - self._unwell_since[subject][0] >= self._wait(subject, problem)
         ]
         alerts += [
-            Alert(subject, is_firing=False, cause=seen.end_of(subject))
+            Alert(subject, is_firing=False, ending=seen.end_of(subject))
             for subject, since in self._well_since.items()
             if now - since >= self._short
         ]

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from typing import Protocol
 from urllib.parse import unquote
 
-from h9s.api.cluster.notifications import recipient_label, recipient_problem
+from h9s.api.cluster.notifications import distinct, recipient_label, recipient_problem, without_password
 from h9s.errors import UsageError
 from h9s.notifier.alerts import Alert
 from h9s.notifier.webhook import DeliveryError, Webhook, message, sentence
@@ -130,12 +130,15 @@ class Recipient:
 def destinations_of(setting: Notifications) -> list[Destination]:
     """Return the webhook, if there is one, and then the recipients. Raises UsageError for a bad URL."""
     found: list[Destination] = [WebhookDestination(setting.url)] if setting.url else []
-    return [*found, *map(Recipient, dict.fromkeys(setting.recipients))]
+    return [*found, *map(Recipient, distinct(setting.recipients))]
 
 
 def id_of(destination: Destination, namespace: str = "") -> str:
     """Return the id by which people name a destination. It also names the ConfigMap of its notifiers."""
-    return hashlib.sha256(f"{namespace} {destination.url}".encode()).hexdigest()[:12]
+    # More people see the id than the URL, and could test guesses of a weak password against it. The id of a
+    # webhook has to stay as it is, because the notifiers of all releases share its ConfigMap.
+    url = without_password(destination.url) if isinstance(destination, Recipient) else destination.url
+    return hashlib.sha256(f"{namespace} {url}".encode()).hexdigest()[:12]
 
 
 def _title(alerts: Sequence[Alert], cluster: str) -> str:

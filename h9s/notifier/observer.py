@@ -108,7 +108,7 @@ class Observer:
                 found |= certificate_problems(certificates, now=now)
                 existing |= {Subject(CERTIFICATE, "", each.holder) for each in certificates.everything}
                 kinds.add(CERTIFICATE)
-        idle = {subject_of(each): clause for each in objects if (clause := why_idle(each))}
+        idle = {subject_of(each): words for each in objects if (words := why_idle(each))}
         return Observation(found, existing, kinds - unreadable, idle)
 
     async def _servers(self, reader: Reader) -> dict[Subject, Verdict]:
@@ -147,15 +147,15 @@ class Observer:
 def why_idle(obj: ApiObject) -> str:
     """Return how somebody has turned the object off, or "". That ends its problem, but is no recovery."""
     if is_deleted(obj):
-        return "it is being deleted"
+        return "is being deleted"
     if is_stopped(obj):
-        return "it was stopped"
+        return "was stopped"
     if isinstance(obj, Replicated) and not isinstance(obj, DaemonSet) and obj.spec.replicas == 0:
-        return "it was scaled to 0"
+        return "was scaled to 0"
     if isinstance(obj, Job | CronJob) and obj.spec.suspend:
-        return "it was suspended"
+        return "was suspended"
     if isinstance(obj, Sync) and obj.spec.paused:
-        return "it was paused"
+        return "was paused"
     return ""
 
 

@@ -16,6 +16,7 @@ from h9s.api.cluster.notifications import (
     NAMESPACE,
     NOTIFIER,
     STATE_PREFIX,
+    distinct,
     recipients_problem,
 )
 from h9s.client import election, operations
@@ -77,7 +78,7 @@ def with_destination(setting: Notifications, destination: Destination) -> Notifi
     """Return the setting with one more recipient, or with another webhook."""
     if isinstance(destination, WebhookDestination):
         return replace(setting, url=destination.url)
-    return replace(setting, recipients=tuple(dict.fromkeys((*setting.recipients, destination.url))))
+    return replace(setting, recipients=distinct((*setting.recipients, destination.url)))
 
 
 def without_destination(setting: Notifications, id_: str) -> Notifications:

@@ -41,8 +41,7 @@ def sentence(alert: Alert, *, quote: str = "") -> str:
     subject = _name(str(alert.subject), quote)
     firing, resolved = _WORDS.get(alert.subject.kind, ("is unhealthy", "is healthy again"))
     if not alert.is_firing:
-        # The cause of a resolved alert is a clause of h9s' own, such as "it was stopped".
-        return f"{subject} {alert.cause.removeprefix('it ') or resolved}"
+        return f"{subject} {alert.ending or resolved}"
     line = f"{subject} {firing}"
     if cause := _quoted(alert.cause, quote):
         line += f": {cause}"
@@ -76,7 +75,7 @@ def _described(alert: Alert) -> dict[str, Any]:
     described: dict[str, Any] = {
         "status": "firing" if alert.is_firing else "resolved",
         **alert.subject._asdict(),
-        "cause": alert.cause[:_LONGEST_CAUSE],
+        "cause": f"it {alert.ending}" if alert.ending else alert.cause[:_LONGEST_CAUSE],
     }
     if alert.next_step:
         described["nextStep"] = alert.next_step[:_LONGEST_CAUSE]

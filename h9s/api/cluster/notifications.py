@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from urllib.parse import parse_qs, urlsplit
 
 NAMESPACE, NAME = "kube-system", "h9s-notify"
@@ -17,6 +17,7 @@ FAILURE_KEY = "failure"
 MOST_RECIPIENTS = 10
 _LONGEST_URL = 8000
 _RECIPIENT = re.compile(r"(?P<scheme>[a-zA-Z0-9]{1,32})://\S*")
+_PASSWORD = re.compile(r"(^\w+://[^/?:]*):[^/?]*(?=@)|([?&]pass(?:word)?=)[^&]*", re.IGNORECASE)
 #: The services whose scheme does not tell their name.
 _SERVICE_NAMES = {"tgram": "Telegram", "discord": "Discord", "ntfys": "ntfy"}
 
@@ -47,6 +48,17 @@ def recipients_problem(urls: Sequence[str]) -> str:
     if len(urls) > MOST_RECIPIENTS:
         return f"must be at most {MOST_RECIPIENTS}"
     return next(filter(None, map(recipient_problem, urls)), "")
+
+
+def without_password(url: str) -> str:
+    """Return the URL of a recipient without its password. A token stays, because it may be all that tells
+    two recipients apart."""
+    return _PASSWORD.sub(r"\1\2", url)
+
+
+def distinct(urls: Iterable[str]) -> tuple[str, ...]:
+    """Return each recipient once. If its URLs have different passwords, the last one counts."""
+    return tuple({without_password(url): url for url in urls}.values())
 
 
 def recipient_label(url: str) -> str:

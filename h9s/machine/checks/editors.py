@@ -42,6 +42,8 @@ _GROUP = "certificates.k8s.io"
 _APPROVALS = [Attributes(it, _GROUP, "certificatesigningrequests", "approval") for it in ("update", "patch")]
 _SIGNERS = [Attributes("approve", _GROUP, "signers", name=it) for it in (CLIENT_SIGNER, "kubernetes.io/*")]
 _MAX_NAMED = 10
+#: The pods of every namespace can act as these subjects.
+_ALL_ACCOUNTS = {"Group system:serviceaccounts", "Group system:authenticated"}
 
 
 class _Way(NamedTuple):
@@ -151,6 +153,8 @@ def _with_ways_through_accounts(
             if way is not None:
                 reaching_nodes.add(who)
         with_root_account = {_account_namespace(who) for who in reaching_nodes}
+        if reaching_nodes & _ALL_ACCOUNTS:
+            with_root_account = {name for _, name in ways}
         further = [
             (who, name) for (who, name), way in ways.items() if way is None and name in with_root_account
         ]

@@ -12,7 +12,7 @@ from h9s.diagnosis.verdict import subject_of
 from h9s.notifier import reported
 from h9s.notifier.alerts import AlertTracker, Observation
 from h9s.notifier.observer import why_idle
-from h9s.notifier.webhook import sentence
+from h9s.notifier.webhook import message, sentence
 
 META = ObjectMeta(name="web", namespace="shop")
 MARKED = ObjectMeta(name="web", namespace="shop", annotations={STOPPED: "1"})
@@ -37,3 +37,5 @@ def test_the_end_of_a_problem_says_what_has_happened(obj, topic, said):
     seen = reported.with_storable_subjects(Observation({}, {whole}, {whole.kind}, {whole: why_idle(obj)}))
     (alert,) = AlertTracker(after=0).due(seen, firing={subject}, now=0)
     assert sentence(alert) == f"{subject} {said}"
+    (described,) = message([alert], cluster="lab")["alerts"]
+    assert described["cause"] == ("" if said == "is healthy again" else f"it {said}")

@@ -11,13 +11,15 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from h9s import pki
+from h9s.api.cluster.notifications import distinct
 from h9s.diagnosis.verdict import Subject
 from h9s.errors import H9sError, InvalidError, UsageError
-from h9s.notifier import apprise_call
+from h9s.notifier import apprise_call, saved
 from h9s.notifier.alerts import Alert
-from h9s.notifier.destinations import Recipient
+from h9s.notifier.destinations import Recipient, id_of
 from h9s.notifier.recipient_urls import url_of
 from h9s.notifier.webhook import DeliveryError
+from h9s.settings.table import Notifications
 from tests.mail_server import mail_server, text_of
 
 PASSWORD = "p@ss w+rd/&=%41?#:s3cret"
@@ -218,3 +220,20 @@ def test_no_daemon_loads_apprise():
     modules = "h9s.notifier.notifier, h9s.gateway.own_api.recipients"
     code = f"import sys, {modules}; sys.exit('apprise' in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True)
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    ["mailtos://mail:587?user=me&pass={}&to=a@example.org", "ntfys://me:{}@ntfy.example.org:8443/a"],
+)
+def test_a_new_password_replaces_the_recipient_and_cannot_be_guessed_from_its_id(pattern):
+    old, new = Recipient(pattern.format("old")), Recipient(pattern.format("n%40w"))
+    other = Recipient(old.url.replace("example.org", "example.com"))
+    setting = Notifications(recipients=(old.url, other.url))
+    assert saved.with_destination(setting, new).recipients == (new.url, other.url)
+    assert id_of(old) == id_of(new) != id_of(other)
+
+
+def test_addresses_in_the_path_are_no_password():
+    urls = ("mailtos://mail:587/a@example.org", "mailtos://mail:587/b@example.org")
+    assert distinct(urls) == urls

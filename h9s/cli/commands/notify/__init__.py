@@ -9,7 +9,7 @@ import click
 from click.core import ParameterSource
 
 from h9s._pb import core_pb2
-from h9s.api.cluster.notifications import recipients_problem
+from h9s.api.cluster.notifications import distinct, recipients_problem
 from h9s.cli.errors import print_warning
 from h9s.cli.options import command, pass_session
 from h9s.cli.session import Session
@@ -155,7 +155,7 @@ def _recipients(urls: tuple[str, ...], file: TextIO | None) -> tuple[str, ...]:
     from_file = [line for line in lines if line and not line.startswith("#")]
     if file and not from_file:
         raise UsageError("--recipient-file has no URL")
-    recipients = tuple(dict.fromkeys((*map(str.strip, urls), *from_file)))
+    recipients = distinct((*map(str.strip, urls), *from_file))
     if problem := recipients_problem(recipients):
         raise UsageError(f"the recipients {problem}")
     return recipients
@@ -184,7 +184,7 @@ async def _try(destinations: list[Destination], cluster: str, *, is_test: bool) 
 def _merged(old: Notifications, new: Notifications, given: set[str]) -> Notifications:
     """Return the setting to save. A webhook comes with all options, so those that are not given return to
     their defaults. Recipients alone leave such options as they are."""
-    recipients = tuple(dict.fromkeys((*old.recipients, *new.recipients)))
+    recipients = distinct((*old.recipients, *new.recipients))
     if new.url:
         return replace(new, recipients=recipients)
     after = new.after if "after" in given else old.after

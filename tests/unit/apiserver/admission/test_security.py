@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -277,6 +278,9 @@ def test_doctor_names_editors_who_are_root_on_the_nodes():
         "Group builders, who can act as a service account with such permissions in the namespace ci",
         "ServiceAccount ci/robot, who can run privileged pods in the namespace open",
     ]
+    for group in ("system:serviceaccounts", "system:authenticated"):
+        wide = replace(access, bindings=[binding("open", "Group", group), binding("safe", "User", "alice")])
+        assert "User alice, who can act as a service account" in str(list(editor_findings(wide, [])))
 
 
 @pytest.mark.parametrize(

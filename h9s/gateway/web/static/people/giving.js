@@ -100,7 +100,7 @@ export async function giveAccess({ name, role, namespace }, plan, { confines, se
     const left = mayHaveAccess ? done.map((step) => step.what) : await undoAll(done);
     left.push(...removals);
     if (!left.length) throw error;
-    throw new Error(`${error.message.replace(/\.?$/, ".")} This was not undone: ${left.join(", ")}.`);
+    throw new Error(`${error.message} (This was not undone: ${left.join(", ")}.)`);
   }
 }
 
