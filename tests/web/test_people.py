@@ -46,6 +46,7 @@ def take_token(dialog: Locator) -> tuple[str, str]:
     token = dialog.get_by_label("Token", exact=True).input_value()
     address = dialog.get_by_label("Address", exact=True).input_value()
     check_accessibility(dialog.page)
+    dialog.get_by_label("Token", exact=True).press("Escape")
     click(dialog, "Done")
     expect(dialog).to_have_count(0)
     return token, address

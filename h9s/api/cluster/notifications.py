@@ -64,7 +64,10 @@ def distinct(urls: Iterable[str]) -> tuple[str, ...]:
 def recipient_label(url: str) -> str:
     """Return what to call a recipient. For most services, even the host in the URL is a credential."""
     scheme, _, rest = url.partition("://")
-    scheme = scheme.lower()
+    scheme, query = scheme.lower(), parse_qs(rest.partition("?")[2])
     if scheme in ("mailto", "mailtos"):
-        return " ".join(("e-mail", *(f"to {to}" for to in parse_qs(rest.partition("?")[2]).get("to", ()))))
+        return " ".join(("e-mail", *(f"to {to}" for to in query.get("to", ()))))
+    # A URL for ntfy has a host only in this mode. Otherwise it may begin with the topic.
+    if scheme in ("ntfy", "ntfys") and query.get("mode") == ["private"]:
+        return f"ntfy at {re.split('[/?]', rest)[0].rpartition('@')[2]}"
     return _SERVICE_NAMES.get(scheme, scheme)

@@ -137,9 +137,7 @@ class Users:
                         "certificates are valid"
                     )
                 if kind == "User":
-                    raise UnauthenticatedError(
-                        f"the user {name!r} has been revoked: its User does not exist any more"
-                    )
+                    raise UnauthenticatedError(f"the user {name!r} has been revoked")
                 if kind == "Lease":
                     raise UnauthenticatedError(f"the session of {user.name!r} has ended: sign in again")
                 if (kind, namespace, name) == ("Secret", oidc.NAMESPACE, oidc.SECRET_NAME):

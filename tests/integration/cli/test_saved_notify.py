@@ -147,7 +147,7 @@ async def test_recipients_are_kept_beside_the_webhook_and_one_that_fails_holds_u
             await asyncio.to_thread(run, f"notify --webhook {url} --after 0s --name lab --save")
             (tmp_path / "urls").write_text(f"\ufeff# ours\r\n{mailbox}\r\n\r\n{dead}")
             said = await asyncio.to_thread(run, f"notify --recipient-file {tmp_path}/urls --save")
-            assert "e-mail to team@example.org, ntfy (--name lab, --after 0s)" in said
+            assert "e-mail to team@example.org, ntfy at 127.0.0.1:1 (--name lab, --after 0s)" in said
 
             target = await client.create(
                 BackupTarget(metadata=ObjectMeta(name="late"), spec=BackupTargetSpec(url="/late"))

@@ -144,7 +144,9 @@ async def test_ntfy_gets_its_token_and_a_refusal_shows_neither_token_nor_topic()
 
     async with RawTestServer(take) as server:
         url = url_of("ntfy", {"url": str(server.make_url("/s3cret-topic/")), "token": "tk_s3cret"})
-        with pytest.raises(DeliveryError, match=r"^ntfy did not take the message.*403") as caught:
+        with pytest.raises(
+            DeliveryError, match=r"^ntfy at 127.0.0.1:\d+ did not take the message.*403"
+        ) as caught:
             await Recipient(f"{url}&optional=yes").test("lab")
     ((authorization, body),) = seen
     assert (authorization, body["topic"], body["title"]) == ("Bearer tk_s3cret", "s3cret-topic", "[lab] Test")

@@ -11,7 +11,7 @@ from h9s._pb.docker_view_pb2 import StackOptions
 from h9s.errors import FieldCode
 from h9s.gateway.objects.options import field_of
 from h9s.gateway.request import ApiRequest
-from h9s.syntax.names import label_value_problem
+from h9s.syntax.names import MAX_LABEL, label_value_problem
 from h9s.syntax.suggestions import suggestion
 
 _FIELDS = (
@@ -112,7 +112,13 @@ def stack_spec(request: ApiRequest, document: dict[str, Any], text: str) -> Stac
         message = "required for an edit: the revision that it starts from"
         raise request.invalid("spec.stack.ifRevision", message, FieldCode.REQUIRED)
     if spec.name and (problem := label_value_problem(spec.name)):
-        raise request.invalid("spec.stack.name", problem)
+        refusal = request.invalid("spec.stack.name", problem)
+        # The page shows the message to somebody who has typed the name into a form.
+        refusal.message = (
+            f"a stack's name has up to {MAX_LABEL} letters, digits, '-', '_' and '.', and begins and ends "
+            "with a letter or a digit (spec.stack.name)"
+        )
+        raise refusal
     return spec
 
 

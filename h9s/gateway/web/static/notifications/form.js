@@ -98,7 +98,11 @@ export function askRecipient(onchange) {
     h("div", { key: choice.service, class: "stack" }, SERVICES.get(choice.service).fields(entered.get(choice.service))),
     isSending
       ? notice("info", "Sending a test message…")
-      : h("p", { class: "muted" }, "It is saved only if it takes a test message. Its credentials are not shown again."),
+      : h(
+          "p",
+          { class: "muted" },
+          "h9s sends a test message first, and saves only if that works. Credentials are not shown again.",
+        ),
   ];
 
   async function action(signal) {

@@ -9,6 +9,7 @@ import {
   card,
   emptyState,
   errorState,
+  forbiddenState,
   loadingState,
   notice,
   pageHeader,
@@ -28,8 +29,8 @@ const POLL_MS = 3000;
 function stateOf({ failure, senders }) {
   if (failure) return [status({ level: "error", label: "Messages are waiting" }), h("p", null, text(failure))];
   if (senders.length) return status({ level: "ok", label: "On" });
-  const detail = "If this lasts, the servers are down or too old, and no message is sent.";
-  return [status({ level: "busy", label: "Waiting for a server" }), h("p", { class: "muted" }, detail)];
+  const detail = "This takes a few seconds. Until a server has started to use the setting, no message is sent.";
+  return [status({ level: "busy", label: "Starting" }), h("p", { class: "muted" }, detail)];
 }
 
 function askTest({ metadata, label }) {
@@ -47,7 +48,7 @@ function askTest({ metadata, label }) {
 
 function askRemoval({ metadata, label }, onchange) {
   confirmAction({
-    title: `Remove ${label}`,
+    title: `Remove ${label} (${metadata.name})`,
     label: "Remove",
     danger: true,
     body: () => h("p", null, "It gets no more messages. To add it again, you need its credentials."),
@@ -86,6 +87,7 @@ export default function Notifications(_, signal) {
       return card({}, emptyState({ icon: "history", title, action: backToNow() }));
     }
     const { value, error } = recipientsAfter(changes);
+    if (error?.code === 403) return card({}, forbiddenState("notifications"));
     if (!value) return error ? card({}, errorState(error)) : loadingState();
     const detail = "Messages can go to e-mail, Telegram, Discord, ntfy and many other services.";
     const empty = emptyState({ icon: "notifications", title: "Nobody is notified", detail });

@@ -54,7 +54,8 @@ function TokenDialog({ name, address, token, expirationTimestamp, close }) {
   return () =>
     h(
       "div",
-      { class: "stack dialog-body" },
+      // Escape is pressed by habit, and the token would be gone.
+      { class: "stack dialog-body", onkeydown: (event) => event.key === "Escape" && event.preventDefault() },
       h("h2", null, text(`Token of ${name}`)),
       notice("warning", "Copy the token now. It is not stored, and cannot be shown again."),
       h(Copyable, { label: "Token", value: token }),

@@ -77,7 +77,7 @@ function Variables() {
     const setEmpty = h(
       "button",
       { type: "button", class: "link", onclick: () => typed.set(name, "") },
-      "Leave it empty",
+      "Use an empty value",
     );
     return h(
       "div",
