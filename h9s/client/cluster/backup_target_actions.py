@@ -14,6 +14,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias, cast
 
+from h9s._pb.api_pb2 import Operation
 from h9s._pb.cluster_backups_pb2 import BackupTarget, BackupTargetSpec, ClusterBackup
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.meta_pb2 import ObjectMeta
@@ -22,13 +23,17 @@ from h9s.api.objects import from_object
 from h9s.client import operations
 from h9s.client.objects.following import follow
 from h9s.client.objects.updates import read_merge_write, write_operation
-from h9s.concurrency.tasks import shielded
+from h9s.concurrency.tasks import abandon, shielded
 from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError, RefusedError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
 Keys: TypeAlias = Mapping[str, bytes]
+
+
+class NotTakenBackError(RefusedError):
+    """A target or keys that have not passed their test are still in the cluster."""
 
 
 async def add_target(client: Client, name: str, spec: BackupTargetSpec, keys: Keys) -> BackupTarget:
@@ -56,7 +61,7 @@ async def add_target(client: Client, name: str, spec: BackupTargetSpec, keys: Ke
 async def change_target(client: Client, name: str, settings: BackupTargetSpec, keys: Keys) -> BackupTarget:
     """Replace the given settings and keys of a target, and return it once it has passed a new test. Raises
     RefusedError if the test fails. The new settings stay in any case, and the new keys only if it passes."""
-    old_keys = await keys_of(client, name)
+    old_keys = await _settled_keys(client, name) if keys else {}
     new_keys = {**old_keys, **keys}
 
     async def take_back(_: BackupTarget) -> None:
@@ -64,8 +69,9 @@ async def change_target(client: Client, name: str, settings: BackupTargetSpec, k
         if new_keys != old_keys and await keys_of(client, name) == new_keys:
             await _update(client, name, BackupTargetSpec(), old_keys)
 
+    store = _update(client, name, settings, new_keys if keys else None)
     remains = f"Target {name} still has the new keys, so set the old ones again"
-    tested = await _store_and_test(client, _update(client, name, settings, new_keys), take_back, remains)
+    tested = await _store_and_test(client, store, take_back, remains)
     if tested.status.phase == backups.READY:
         return tested
     # After this test of the old keys, the target's status does not show the failure of the new ones.
@@ -80,9 +86,7 @@ async def change_target(client: Client, name: str, settings: BackupTargetSpec, k
 
 async def remove_target(client: Client, name: str, *, dry_run: bool = False) -> None:
     """Remove a target and its keys from the cluster. Its backups stay where they are."""
-    deletions = [operations.delete(BackupTarget, name)]
-    if await keys_of(client, name):
-        deletions.append(operations.delete(Secret, backups.secret_name(name), backups.NAMESPACE))
+    deletions = [operations.delete(BackupTarget, name), *await _deletion_of_keys(client, name)]
     await client.commit(deletions, dry_run=dry_run)
 
 
@@ -97,22 +101,45 @@ async def count_backups(client: Client, name: str) -> int:
     return sum(each.spec.target_name == name for each in (await client.list(ClusterBackup)).items)
 
 
+async def _deletion_of_keys(client: Client, name: str) -> list[Operation]:
+    return [operations.delete(_secret(name, {}))] if await keys_of(client, name) else []
+
+
+async def _settled_keys(client: Client, name: str) -> dict[str, bytes]:
+    """Return the keys to go back to if new ones fail. Raises RefusedError.
+
+    The keys of a test that is under way may be somebody's wrong ones, which are about to be taken back.
+    Going back to those would lose the right ones.
+    """
+    target = await client.get(BackupTarget, name)
+    if not target.status.phase and (await _await_test(client, target)).status.phase != backups.READY:
+        raise RefusedError(f"an earlier test of {name} has just failed, so nothing was changed: try again")
+    return await keys_of(client, name)
+
+
 async def _make_way(client: Client, name: str, url: str) -> None:
     """Make sure that no target has this name or URL.
 
     A target of this name is removed if no server has ever reached it. It is left over from a program that was
     killed while it added the target.
     """
-    targets = {each.metadata.name: each for each in (await client.list(BackupTarget)).items}
-    namesake = targets.pop(name, None)
-    if namesake is not None and namesake.status.server:
-        raise AlreadyExistsError(f"target {name!r} already exists")
-    for other in targets.values():
-        if other.spec.url.rstrip("/") == url.rstrip("/"):
-            raise RefusedError(f"target {other.metadata.name!r} already has this URL")
-    if namesake is not None:
-        with suppress(NotFoundError):
-            await remove_target(client, name)
+
+    async def read() -> dict[str, BackupTarget]:
+        return {each.metadata.name: each for each in (await client.list(BackupTarget)).items}
+
+    async def write(targets: dict[str, BackupTarget]) -> None:
+        namesake = targets.get(name)
+        if namesake is not None and namesake.status.server:
+            raise AlreadyExistsError(f"target {name!r} already exists")
+        for other_name, other in targets.items():
+            if other_name != name and other.spec.url.rstrip("/") == url.rstrip("/"):
+                raise RefusedError(f"target {other_name!r} already has this URL")
+        if namesake is not None:
+            # It may pass its test at this moment, and must then stay.
+            deletion = operations.delete_unchanged(namesake)
+            await client.commit([deletion, *await _deletion_of_keys(client, name)])
+
+    await read_merge_write(client, read, write)
 
 
 async def _store_and_test(
@@ -125,27 +152,38 @@ async def _store_and_test(
     the stored target. If it fails too, the error has the sentence `remains`, which says what is left."""
     # A cancelled write might still be made, so it runs to its end in a task of its own.
     storing = asyncio.ensure_future(store)
+
+    async def undo() -> None:
+        await asyncio.wait([storing])
+        if storing.cancelled() or storing.exception():
+            return
+        try:
+            await take_back(storing.result())
+        except H9sError as error:
+            raise NotTakenBackError(f"the test has not passed. {remains}: {error.message}") from error
+
     has_passed = False
     try:
         tested = await _await_test(client, await shielded(storing))
         has_passed = tested.status.phase == backups.READY
         return tested
     finally:
-        await asyncio.wait([storing])
-        is_stored = not storing.cancelled() and storing.exception() is None
-        if is_stored and not has_passed:
+        if not has_passed:
+            undoing = asyncio.create_task(undo())
+            abandon(undoing)
             try:
-                await take_back(storing.result())
-            except H9sError as error:
-                raise RefusedError(f"the test has not passed. {remains}: {error.message}") from error
+                await shielded(undoing)
+            finally:
+                # A caller that is cancelled only now still waits, because the old keys are nowhere else.
+                await shielded(undoing)
 
 
 async def _await_test(client: Client, target: BackupTarget) -> BackupTarget:
     return await follow(client, target, lambda it: bool(it.status.phase))
 
 
-async def _update(client: Client, name: str, settings: BackupTargetSpec, keys: Keys) -> BackupTarget:
-    """Merge the settings into the stored target, and store it with these keys."""
+async def _update(client: Client, name: str, settings: BackupTargetSpec, keys: Keys | None) -> BackupTarget:
+    """Merge the settings into the stored target, and store it as `_store` does."""
 
     async def write(current: BackupTarget) -> BackupTarget:
         wanted = copy.deepcopy(current)
@@ -155,18 +193,20 @@ async def _update(client: Client, name: str, settings: BackupTargetSpec, keys: K
     return await read_merge_write(client, partial(client.get, BackupTarget, name), write)
 
 
-async def _store(client: Client, target: BackupTarget, keys: Keys) -> BackupTarget:
-    """Store the target and its keys in one transaction, and ask the coordinator to test them."""
+async def _store(client: Client, target: BackupTarget, keys: Keys | None) -> BackupTarget:
+    """Store the target and its keys in one transaction, and ask the coordinator to test them. If `keys` is
+    None, the Secret is not written."""
     name = target.metadata.name
-    old_secret, _ = await client.look_up(Secret, backups.secret_name(name), backups.NAMESPACE)
     # An empty phase asks for the test. A new target has one anyway.
     target.status.phase = target.status.message = ""
     writes = [operations.create(target)]
     if target.metadata.uid:
         writes = [operations.update(target), operations.update_status(target)]
-    secret = write_operation(_secret(name, keys), exists=old_secret is not None)
-    response = await client.commit([*writes, secret])
-    return cast("BackupTarget", from_object(response.objects[len(writes) - 1]))
+    if keys is not None:
+        old_secret, _ = await client.look_up(Secret, backups.secret_name(name), backups.NAMESPACE)
+        writes.insert(0, write_operation(_secret(name, keys), exists=old_secret is not None))
+    response = await client.commit(writes)
+    return cast("BackupTarget", from_object(response.objects[-1]))
 
 
 def _secret(name: str, keys: Keys) -> Secret:

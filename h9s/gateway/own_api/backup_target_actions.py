@@ -5,6 +5,7 @@ No answer and no error has a password or a key.
 
 from __future__ import annotations
 
+import logging
 import re
 from dataclasses import replace
 
@@ -12,7 +13,13 @@ from aiohttp import web
 
 from h9s._pb.cluster_backups_pb2 import BackupTargetSpec
 from h9s.api.manifests import json_mapping
-from h9s.client.cluster.backup_target_actions import add_target, change_target, count_backups, remove_target
+from h9s.client.cluster.backup_target_actions import (
+    NotTakenBackError,
+    add_target,
+    change_target,
+    count_backups,
+    remove_target,
+)
 from h9s.client.reporter import CollectingReporter
 from h9s.errors import FieldCode, H9sError, InvalidError
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
@@ -23,6 +30,8 @@ from h9s.gateway.own_api.progress import PARAMETER, UpdateAnswers
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import StatusError, bad_request, invalid, status_of
 from h9s.restic import credentials
+
+logger = logging.getLogger(__name__)
 
 _ADD, _TEST, _REMOVE = "Add", "Test", "Remove"
 #: The fields of the spec that each action takes.
@@ -66,6 +75,9 @@ async def serve(request: ApiRequest, *, answers: UpdateAnswers) -> web.StreamRes
         try:
             status = await carry_out()
         except H9sError as error:
+            if isinstance(error, NotTakenBackError):
+                # The client may have left, and then nobody reads the answer.
+                logger.warning("backup target %s: %s", name, error.message)
             raise _status_of(request, error) from error
         head = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}
         return {

@@ -137,3 +137,81 @@ async def test_the_coordinator_does_not_report_the_result_of_keys_that_were_repl
     assert await keys_of(client, "nas") == RIGHT
     assert (await client.get(BackupTarget, "nas")).status.phase == ""
     assert keeper.woken.is_set()
+
+
+@virtual
+async def test_the_old_keys_come_back_if_the_caller_leaves_just_as_the_test_fails(monkeypatch):
+    client = await client_with_target()
+    changing = asyncio.create_task(change_target(client, "nas", BackupTargetSpec(), WRONG))
+    await untested(client)
+    commit = client.commit
+
+    async def cancel_before_taking_back(operations):
+        if len(operations) > 1:
+            changing.cancel()
+            await asyncio.sleep(1)
+        return await commit(operations)
+
+    monkeypatch.setattr(client, "commit", cancel_before_taking_back)
+    await run_one_test(client)
+    await asyncio.wait([changing])
+    assert (changing.cancelled(), await keys_of(client, "nas")) == (True, RIGHT)
+
+
+@virtual
+async def test_two_changes_with_wrong_keys_at_once_do_not_lose_the_right_ones():
+    client = await client_with_target()
+    first = asyncio.create_task(change_target(client, "nas", BackupTargetSpec(), WRONG))
+    await untested(client)
+    second = asyncio.create_task(change_target(client, "nas", BackupTargetSpec(), {"password": b"typo"}))
+    await asyncio.sleep(1)
+    await run_one_test(client)
+    await run_one_test(client)
+    errors = await asyncio.gather(first, second, return_exceptions=True)
+    assert await keys_of(client, "nas") == RIGHT
+    assert "keeps its old password" in str(errors[0])
+    assert "nothing was changed: try again" in str(errors[1])
+
+
+@virtual
+async def test_a_change_of_keys_waits_for_a_test_that_is_under_way():
+    client = await client_with_target()
+    testing = asyncio.create_task(change_target(client, "nas", BackupTargetSpec(), {}))
+    await untested(client)
+    changing = asyncio.create_task(change_target(client, "nas", BackupTargetSpec(), WRONG))
+    await asyncio.sleep(1)
+    await run_one_test(client)
+    assert (await testing).status.phase == "Ready"
+    await run_one_test(client)
+    await run_one_test(client)
+    with pytest.raises(RefusedError, match="the password is wrong"):
+        await changing
+
+
+@virtual
+async def test_a_test_without_new_keys_does_not_write_the_secret():
+    client = await client_with_target()
+    secret = await client.get(Secret, "backup-target-nas", "h9s-system")
+    secret.metadata.labels["owner"] = "ann"
+    secret = await client.update(secret)
+    await asyncio.gather(change_target(client, "nas", BackupTargetSpec(), {}), run_one_test(client))
+    assert await client.get(Secret, "backup-target-nas", "h9s-system") == secret
+
+
+@virtual
+async def test_a_target_that_has_just_passed_is_not_taken_for_a_leftover(monkeypatch):
+    client = new_client(FakeApi())
+    first = asyncio.create_task(add_target(client, "nas", NAS, RIGHT))
+    await untested(client)
+    commit = client.commit
+
+    async def pass_before_the_deletion(operations, **options):
+        monkeypatch.undo()
+        await run_one_test(client)
+        return await commit(operations, **options)
+
+    monkeypatch.setattr(client, "commit", pass_before_the_deletion)
+    with pytest.raises(AlreadyExistsError):
+        await asyncio.wait_for(add_target(client, "nas", NAS, WRONG), 30)
+    assert await client.get(BackupTarget, "nas") == await first
+    assert await keys_of(client, "nas") == RIGHT
