@@ -17,7 +17,7 @@ from h9s._pb.sync_pb2 import Sync, SyncSpec
 from h9s.api.details import Details
 from h9s.api.stacks import syncs
 from h9s.client import operations
-from h9s.errors import FieldCode, FieldError, H9sError, NotFoundError, RefusedError
+from h9s.errors import AlreadyExistsError, FieldCode, FieldError, H9sError, NotFoundError, RefusedError
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects.changes import require_type
 from h9s.gateway.objects.options import WriteOptions, field_of
@@ -108,12 +108,17 @@ class _Action:
         return {}
 
     async def _scan_host_keys(self) -> Document:
-        # Only a user who may write this sync can make a server connect to its host.
+        # Only a user who may write a sync of this name can make a server connect to its host.
+        try_to_change = partial(writes.change, self._client, self.name, lambda _: None, dry_run=True)
         if "url" in self._document["spec"]:
             sync = await self._new_sync()
-            await self._client.commit([operations.create(sync)], dry_run=True)
+            try:
+                await self._client.commit([operations.create(sync)], dry_run=True)
+            except AlreadyExistsError:
+                # An unfinished test has the name, and the next test replaces it.
+                await try_to_change()
         else:
-            sync = await writes.change(self._client, self.name, lambda _: None, dry_run=True)
+            sync = await try_to_change()
         remote = syncs.remote_of(sync.spec.url)
         if not remote.is_ssh:
             raise self._request.invalid("spec.url", "must be an SSH URL to have a host key")
@@ -144,10 +149,8 @@ class _Action:
         }
 
     def _activate(self, planned: Sync, current: Sync) -> None:
-        if current.metadata.uid != planned.metadata.uid:
-            raise RefusedError(f"somebody else is adding a sync {self.name} at the same time")
+        writes.activate_plan(planned, current)
         self._require_seen_commit(current)
-        writes.activate(current)
 
     async def _replace_keys(self) -> Document:
         sync = await self._client.get(Sync, self.name)

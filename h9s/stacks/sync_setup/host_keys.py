@@ -26,7 +26,7 @@ class HostKey(NamedTuple):
 
 def with_host(text: str, remote: syncs.Remote) -> str:
     """Put the server's name before each key that has none, as in a file `ssh_host_ed25519_key.pub`."""
-    lines = map(str.strip, text.splitlines())
+    lines = map(str.strip, text.removeprefix("\ufeff").splitlines())
     return "\n".join(f"{remote.known_host} {line}" if re.match(_KEY, line) else line for line in lines)
 
 

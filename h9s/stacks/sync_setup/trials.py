@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 from h9s._pb.meta_pb2 import ObjectMeta
-from h9s._pb.sync_pb2 import Sync
+from h9s._pb.sync_pb2 import Sync, SyncStatus
 from h9s.api.stacks import syncs
 from h9s.client.objects.following import follow
 from h9s.concurrency.tasks import abandon, shielded
@@ -79,14 +79,22 @@ async def replace_keys(client: Client, sync: Sync, given: writes.Keys) -> None:
     data = keys.merge(sync.spec.url, given, stored.data if stored else {})
     twin = _key_trial(sync, suffix=client.rng.randbytes(3).hex())
     async with trial(client, twin, data, with_account=False) as tried:
-        if syncs.AGE_KEY in given and not tried.status.tried_key:
-            raise RefusedError("; ".join(["the age key does not fit", *tried.status.warnings]))
+        if syncs.AGE_KEY in given:
+            _require_fitting_age_key(tried.status)
 
     def require_same_repository(current: Sync) -> None:
         if current.metadata.uid != sync.metadata.uid or current.spec.url != sync.spec.url:
             raise CommandError(f"sync {name} was changed during the test, so its keys were not replaced")
 
     await writes.change(client, name, require_same_repository, given)
+
+
+def _require_fitting_age_key(status: SyncStatus) -> None:
+    # A server of 0.4.0 plans the folders instead, and counts every age key as tried.
+    if status.folders:
+        raise RefusedError(f"server {status.server} cannot test an age key before it is upgraded")
+    if not status.tried_key:
+        raise RefusedError("; ".join(["the age key does not fit", *status.warnings]))
 
 
 def _key_trial(sync: Sync, suffix: str) -> Sync:

@@ -17,7 +17,7 @@ from h9s.api.objects import from_object
 from h9s.api.stacks import syncs
 from h9s.client import operations
 from h9s.client.objects.updates import read_merge_write, write_operation
-from h9s.errors import CommandError, FieldError
+from h9s.errors import CommandError, FieldError, RefusedError
 from h9s.stacks.sync_setup import accounts, keys
 from h9s.syntax.suggestions import suggestion
 
@@ -58,6 +58,13 @@ async def create(client: Client, sync: Sync, data: Keys, *, with_account: bool) 
 def activate(sync: Sync) -> None:
     """Clear all three fields that keep a sync from deploying."""
     sync.spec.paused = sync.spec.plan_only = sync.spec.awaits_volumes = False
+
+
+def activate_plan(planned: Sync, current: Sync) -> None:
+    """Activate `current` if it is the sync whose plan the user has seen. Otherwise raise RefusedError."""
+    if current.metadata.uid != planned.metadata.uid:
+        raise RefusedError(f"somebody else is adding a sync {current.metadata.name} at the same time")
+    activate(current)
 
 
 def pause(sync: Sync) -> None:
@@ -134,7 +141,8 @@ async def read_secret(client: Client, sync: Sync) -> Secret | None:
 
 async def remove(client: Client, name: str, *, dry_run: bool = False) -> None:
     """Delete the sync, its Secret, and the account that was created for it unless another sync uses that."""
-    await client.commit(await _deletions(client, await client.get(Sync, name)), dry_run=dry_run)
+    sync = await client.get(Sync, name)
+    await client.commit([operations.delete(sync), *await _deletions_with(client, sync)], dry_run=dry_run)
 
 
 async def discard_plan(client: Client, planned: Sync) -> None:
@@ -145,14 +153,18 @@ async def discard_plan(client: Client, planned: Sync) -> None:
 
     async def write(current: Sync | None) -> None:
         if current is not None and current.metadata.uid == planned.metadata.uid and current.spec.plan_only:
-            await client.commit(await _deletions(client, current))
+            # Somebody may activate it at this moment, and it must then stay.
+            await client.commit(
+                [operations.delete_unchanged(current), *await _deletions_with(client, current)]
+            )
 
     await read_merge_write(client, read, write)
 
 
-async def _deletions(client: Client, sync: Sync) -> list[Operation]:
+async def _deletions_with(client: Client, sync: Sync) -> list[Operation]:
+    """Return the deletions of all that goes when the sync is deleted."""
     name = sync.metadata.name
-    deletions = [operations.delete(sync)]
+    deletions = []
     is_account_shared = False
     for other in (await client.list(Sync)).items:
         if other.metadata.name == name or other.spec.service_account != sync.spec.service_account:

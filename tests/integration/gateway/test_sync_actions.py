@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock
+
 import pytest
 
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.sync_pb2 import Sync, SyncSpec
+from h9s.stacks.sync_setup import host_keys
 
 HIDDEN = "made-up-secret"
 NEW = {"action": "Plan", "name": "new", "url": "https://127.0.0.1/a.git", "createServiceAccount": True}
@@ -60,3 +63,15 @@ async def test_a_dry_run_changes_nothing(https, client, home):
         assert (await send(https, {"action": action, "name": "home"}, dryRun="All")).status == 201
     assert "has no dry run" in (await send(https, NEW, dryRun="All")).json["message"]
     assert (await client.list(Sync)).items == [home]
+
+
+async def test_an_unfinished_test_of_the_same_name_does_not_keep_host_keys_from_being_fetched(
+    https, client, monkeypatch
+):
+    spec = SyncSpec(url="git@127.0.0.1:a.git", service_account="default:default", plan_only=True)
+    unfinished = await client.create(Sync(metadata=ObjectMeta(name="new"), spec=spec))
+    key = host_keys.HostKey("ssh-ed25519", "SHA256:abc", "127.0.0.1 ssh-ed25519 AAAA")
+    monkeypatch.setattr(host_keys, "scan", AsyncMock(return_value=[key]))
+    answer = await send(https, SSH | {"action": "ScanHostKeys"})
+    assert answer.json["status"] == {"hostKeys": [key._asdict()]}
+    assert (await client.list(Sync)).items == [unfinished]

@@ -153,9 +153,12 @@ def _add(
         finally:
             if not agrees:
                 session.run(lambda client: writes.discard_plan(client, created), runner)
-        click.echo(f"\nsync {name} added" if agrees else "The sync was not added.")
+        click.echo("" if agrees else "The sync was not added.")
         if agrees:
-            session.run(partial(_run_after, name, writes.activate, timeout, with_warnings=False), runner)
+            activate = partial(writes.activate_plan, created)
+            session.run(
+                partial(_run_after, name, activate, timeout, done="added", with_warnings=False), runner
+            )
         elif plan and fails:
             click.get_current_context().exit(1)
 
