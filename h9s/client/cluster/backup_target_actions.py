@@ -202,11 +202,13 @@ async def _store(client: Client, target: BackupTarget, keys: Keys | None) -> Bac
     writes = [operations.create(target)]
     if target.metadata.uid:
         writes = [operations.update(target), operations.update_status(target)]
+    last_of_target = len(writes) - 1
+    # The Secret comes last, so that an invalid name is reported as the target's.
     if keys is not None:
         old_secret, _ = await client.look_up(Secret, backups.secret_name(name), backups.NAMESPACE)
-        writes.insert(0, write_operation(_secret(name, keys), exists=old_secret is not None))
+        writes.append(write_operation(_secret(name, keys), exists=old_secret is not None))
     response = await client.commit(writes)
-    return cast("BackupTarget", from_object(response.objects[-1]))
+    return cast("BackupTarget", from_object(response.objects[last_of_target]))
 
 
 def _secret(name: str, keys: Keys) -> Secret:
