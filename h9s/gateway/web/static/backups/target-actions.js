@@ -40,7 +40,7 @@ function failure(error) {
   const causes = error.status?.details?.causes ?? [];
   const labelOf = (path) => LABELS[path.replace(/^spec\.(settings\.|credentials\.)?/, "")] ?? path;
   const lines = causes.length ? causes.map((each) => `${labelOf(each.field)}: ${each.message}`) : [error.message];
-  return inSight(notice("error", ...lines.map((line) => h("p", null, sentence(line)))));
+  return notice("error", ...lines.map((line) => h("p", null, sentence(line))));
 }
 
 /**

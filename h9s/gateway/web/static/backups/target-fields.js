@@ -18,51 +18,26 @@ const RHYTHMS = [
   ["cron", "By a cron schedule"],
   ["never", "Only on request"],
 ];
-// Browsers do not fill a "new-password" with the one that they have saved for this page.
-const HIDDEN = { type: "password", autocomplete: "new-password" };
-const FILE = { rows: 3, class: "mono", autocomplete: "off" };
-const LINE = { type: "text", autocomplete: "off" };
-/** @type {Record<string, [string, Props, string?]>} The element, the attributes and the hint of each credential. */
+/** The options of each credential's `textField`. */
 const CREDENTIAL_FIELDS = {
-  AWS_ACCESS_KEY_ID: ["input", LINE],
-  AWS_SECRET_ACCESS_KEY: ["input", HIDDEN],
-  AWS_DEFAULT_REGION: ["input", LINE, "This is optional. Most providers do not need it."],
-  RESTIC_REST_USERNAME: ["input", LINE, "This is needed only if the server asks for a login."],
-  RESTIC_REST_PASSWORD: ["input", HIDDEN],
-  "ssh-key": [
-    "textarea",
-    FILE,
-    "It must not have a passphrase. Without a key, each machine uses that of its user root.",
-  ],
-  "known-hosts": [
-    "textarea",
-    { ...FILE, placeholder: "ssh-ed25519 AAAA…" },
-    "Your provider publishes it, or it is in /etc/ssh/ssh_host_ed25519_key.pub on the server. Without it, each machine uses root's known hosts.",
-  ],
-  "ca.crt": ["textarea", FILE, "This is needed only if no public authority has signed the server's certificate."],
+  AWS_ACCESS_KEY_ID: {},
+  AWS_SECRET_ACCESS_KEY: { secret: true },
+  AWS_DEFAULT_REGION: { hint: "This is optional. Most providers do not need it." },
+  RESTIC_REST_USERNAME: { hint: "This is needed only if the server asks for a login." },
+  RESTIC_REST_PASSWORD: { secret: true },
+  "ssh-key": {
+    rows: 3,
+    hint: "It must not have a passphrase. Without a key, each machine uses that of its user root.",
+  },
+  "known-hosts": {
+    rows: 3,
+    placeholder: "ssh-ed25519 AAAA…",
+    hint: "Your provider publishes it, or it is in /etc/ssh/ssh_host_ed25519_key.pub on the server. Without it, each machine uses root's known hosts.",
+  },
+  "ca.crt": { rows: 3, hint: "This is needed only if no public authority has signed the server's certificate." },
 };
 
 export const plainField = (values, key, options) => textField(LABELS[key], values, key, options);
-
-/** Like `textField`, with any element and attributes. */
-function customField(label, values, key, [element, attributes, hint = ""]) {
-  const id = `field-${key}`;
-  const props = {
-    id,
-    autocapitalize: "off",
-    spellcheck: "false",
-    "aria-describedby": hint ? `${id}-hint` : null,
-    value: values[key] ?? "",
-    oninput: (event) => (values[key] = event.target.value),
-  };
-  return h(
-    "div",
-    { key, class: "field" },
-    h("label", { for: id }, label),
-    h(element, { ...props, ...attributes }),
-    hint && h("p", { id: `${id}-hint`, class: "muted small" }, hint),
-  );
-}
 
 function checkbox(values, key, label) {
   const onchange = (event) => (values[key] = event.target.checked);
@@ -98,10 +73,9 @@ export function locationFields(values) {
 }
 
 export const credentialFields = (values) =>
-  CREDENTIALS[values.kind].map((key) => customField(LABELS[key], values, key, CREDENTIAL_FIELDS[key]));
+  CREDENTIALS[values.kind].map((key) => plainField(values, key, CREDENTIAL_FIELDS[key]));
 
-export const passwordField = (values, hint) =>
-  customField(LABELS.password, values, "password", ["input", HIDDEN, hint]);
+export const passwordField = (values, hint) => plainField(values, "password", { secret: true, hint });
 
 export const newPasswordFields = (values) => [
   notice(
@@ -110,14 +84,14 @@ export const newPasswordFields = (values) => [
     "It is never shown again, and nobody can reset it. If you lose the cluster and the password, the backups are lost too.",
   ),
   passwordField(values, "It encrypts the backups. If this location already has backups, enter their password."),
-  customField("Repeat the password", values, "repeated", ["input", HIDDEN]),
+  textField("Repeat the password", values, "repeated", { secret: true }),
   checkbox(values, "isStored", "I have stored the password outside this cluster"),
 ];
 
 function scheduleFields(values) {
   const when =
     values.rhythm === "daily"
-      ? customField(LABELS.time, values, "time", ["input", { type: "time" }])
+      ? plainField(values, "time", { type: "time" })
       : plainField(values, "schedule", { placeholder: "0 */6 * * *", hint: "Minute, hour, day, month and weekday" });
   const zone = plainField(values, "timeZone", { placeholder: "UTC", hint: "Such as Europe/Berlin" });
   return fieldGroup(
