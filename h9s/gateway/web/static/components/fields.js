@@ -5,16 +5,18 @@ import { select, text } from "./basics.js";
 
 /**
  * A text field that edits `values[key]`. A `secret` one hides what is typed, and the browser does not fill it in.
+ * With `rows`, it takes the text of a file, such as a key.
  * @param {Child} label
  * @param {Fields} values
  * @param {string} key
- * @param {{hint?: Child, placeholder?: string, suggestions?: string[], secret?: boolean}} options
+ * @param {{hint?: Child, placeholder?: string, suggestions?: string[], secret?: boolean, rows?: number,
+ *   type?: string}} options
  */
-export function textField(label, values, key, { hint, placeholder, suggestions, secret } = {}) {
+export function textField(label, values, key, { hint, placeholder, suggestions, secret, rows, type = "text" } = {}) {
   const id = `field-${key}`;
-  const input = h("input", {
+  const input = h(rows ? "textarea" : "input", {
     id,
-    type: secret ? "password" : "text",
+    ...(rows ? { rows, class: "mono" } : { type: secret ? "password" : type }),
     autocapitalize: "off",
     autocomplete: secret ? "new-password" : "off",
     spellcheck: "false",
