@@ -172,6 +172,15 @@ def test_a_repository_is_kept_only_after_its_plan_is_accepted(page, api, git, ht
     assert not any(TOKEN in text for text in (kept, page.content(), *logs))
 
 
+def test_a_reload_asks_before_it_loses_what_was_entered(page):
+    would_ask = "!dispatchEvent(new Event('beforeunload', {cancelable: true}))"
+    page.goto(FORM)
+    expect(field(page, "Repository URL")).to_be_visible()
+    assert not page.evaluate(would_ask)
+    field(page, "Repository URL").fill("git@127.0.0.1:stacks.git")
+    assert page.evaluate(would_ask)
+
+
 def test_a_failed_test_names_its_cause_and_keeps_only_what_was_typed(page, api, https, namespace, console):
     console.allow(REFUSALS)
     fill_https(page, https, namespace)

@@ -117,14 +117,16 @@ function askTarget() {
 
 function showAdded({ name, settings, credentials }, status) {
   const secrets = Object.keys(credentials).map((key) => LABELS[key]);
+  const empty =
+    "It has no backups yet. If you expected some, check the location, and remove this target if it is wrong.";
   showResult(
     `Target ${name} is added`,
     status,
-    h("p", null, status.backups ? `It already has ${count(status.backups, "backup")}.` : "It has no backups yet."),
+    h("p", null, status.backups ? `It already has ${count(status.backups, "backup")}.` : empty),
     h("p", { class: "strong" }, "Keep these outside the cluster. Without them, nobody can restore anything:"),
     facts([
       [LABELS.url, h("code", null, text(settings.url))],
-      ["What you entered", secrets.join(", ")],
+      ["Credentials", secrets.join(", ")],
     ]),
   );
 }

@@ -65,7 +65,7 @@ export function locationFields(values) {
     folder: () => [
       plainField(values, "folder", {
         placeholder: "/mnt/nas/backups",
-        hint: "It must be mounted at this path on all machines, such as a share of a NAS.",
+        hint: "It must be mounted at this path on all machines, such as a share of a NAS. Its last part is created if it is missing.",
       }),
     ],
   };

@@ -67,6 +67,9 @@ export function AddRepository(_, signal) {
   const credentials = new Credentials(form, () => syncAction("ScanHostKeys", settings(), signal));
   const choices = { permissions: "", prune: false };
   let [test, failure] = [null, null];
+  // A reload would lose a key that was created here, and may already be installed at the Git server.
+  const isFilled = () => Object.values(form.values).some(Boolean);
+  addEventListener("beforeunload", (event) => isFilled() && event.preventDefault(), { signal });
 
   /** The fields of a SyncAction that describe the new sync. Throws if one is missing or cannot be sent. */
   function settings() {
