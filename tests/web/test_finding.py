@@ -130,6 +130,7 @@ def test_the_manual_opens_from_the_menu_and_from_the_search(page):
     manual = opened.value
     contents = manual.get_by_role("navigation", name="Contents")
     contents.get_by_text("Reference", exact=True).click()
+    contents.get_by_text("Stacks in detail", exact=True).click()
     contents.locator("[href$='reference/compose.md']").click()
     expect(contents.locator("[aria-current]")).to_have_text(
         manual.get_by_role("heading", level=1).inner_text()

@@ -70,14 +70,13 @@ _FAILURES = {
     # With resources it would never end.
     "changes.h9s.io": (400,),
     "nodes/proxy": (503, 405),
-    # No recipient is saved.
-    "recipientactions.h9s.io": (404,),
 }
-#: There is no replica or failover of the example's name, and this gateway kills no leader. The latest
+#: There is no replica, recipient or failover of the example's name, and this gateway kills no leader. The latest
 #: revision may be in another namespace.
 _OWN_FAILURES = {
     ("failovers.h9s.io", "create"): (405,),
     ("failovers.h9s.io", "get"): (404,),
+    ("recipientactions.h9s.io", "create"): (404,),
     ("replicas.h9s.io", "get"): (404,),
     ("revisions.h9s.io", "get"): (200, 404),
     ("savedlogs.h9s.io", "get"): (404,),
