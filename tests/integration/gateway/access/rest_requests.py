@@ -71,8 +71,8 @@ _FAILURES = {
     "changes.h9s.io": (400,),
     "nodes/proxy": (503, 405),
 }
-#: There is no replica, recipient or failover of the example's name, and this gateway kills no leader. The latest
-#: revision may be in another namespace.
+#: There is no replica, recipient or failover of the example's name, and this gateway kills no leader.
+#: The latest revision may be in another namespace.
 _OWN_FAILURES = {
     ("failovers.h9s.io", "create"): (405,),
     ("failovers.h9s.io", "get"): (404,),
