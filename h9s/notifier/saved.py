@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -43,8 +42,8 @@ async def change(
 ) -> None:
     """Save what `edit` makes of the present setting, or remove the setting if no destination is left.
 
-    Of a stored setting that is invalid, only the destinations are kept, so that saving repairs it. Raises
-    H9sError.
+    Of a stored setting that is invalid, only the valid destinations are kept, so that saving repairs it.
+    Raises H9sError.
     """
 
     async def write(secret: Secret | None) -> None:
@@ -65,13 +64,27 @@ async def change(
 
 
 def _repaired(secret: Secret) -> Notifications:
-    """Return the setting. If it is invalid, return its destinations with the default options."""
-    with suppress(InvalidError):
+    """Return the setting. If it is invalid, return its valid destinations with the default options."""
+    if not problem_of(secret):
         return Notifications.of(secret)
-    urls = {key: entry for key, entry in secret.data.items() if key in ("webhook", "recipients")}
-    with suppress(InvalidError):
-        return Notifications.from_data(urls)
-    return Notifications()
+    return Notifications(_only(secret, "webhook").url, recipients=_only(secret, "recipients").recipients)
+
+
+def _only(secret: Secret, key: str) -> Notifications:
+    """Return a setting with just this entry of the Secret. It is empty if the entry is missing or invalid."""
+    try:
+        return Notifications.from_data({key: secret.data.get(key, b"")})
+    except InvalidError:
+        return Notifications()
+
+
+def problem_of(secret: Secret | None) -> str:
+    """Return why the stored setting is invalid, or "" if it is valid or there is none."""
+    try:
+        setting_in(secret)
+    except InvalidError as error:
+        return error.message
+    return ""
 
 
 def with_destination(setting: Notifications, destination: Destination) -> Notifications:

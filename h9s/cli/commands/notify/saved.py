@@ -29,7 +29,10 @@ _CURE = "start or upgrade servers that are down or older, and see `journalctl -u
 
 async def save(client: Client, edit: Callable[[Notifications], Notifications]) -> None:
     """Change the setting, and wait for the servers. Raises CommandError if none follows it."""
+    problem = saved.problem_of(await saved.read_secret(client))
     await saved.change(client, edit)
+    if problem:
+        print_warning(f"the earlier setting was invalid, so only its valid destinations were kept: {problem}")
     secret = await saved.read_secret(client)
     if secret is None:
         click.echo(_REMOVED)
