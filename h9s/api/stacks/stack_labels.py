@@ -56,8 +56,8 @@ ENDED = "Ended"
 #: then what differs from the image: `image,interval=5,timeout=2,start_period=60,retries=3`, in seconds.
 #: With `,restart=1`, an unhealthy container is restarted.
 HEALTH_CHECK = "h9s.io/health-check"
-#: On a pod: `true` gives it Docker's resolver at 127.0.0.11, and no variables for Services, such as
-#: `KUBERNETES_SERVICE_HOST`.
+#: On a pod: `true` gives it Docker's resolver at 127.0.0.11, no variables for Services, such as
+#: `KUBERNETES_SERVICE_HOST`, and a grace period that begins only when it gets no more traffic.
 LIKE_DOCKER = "h9s.io/like-docker"
 #: On a pod: `true` runs the program under Docker's init, as `docker run --init` does. The pod's containers
 #: then do not share their processes, whatever `shareProcessNamespace` says.

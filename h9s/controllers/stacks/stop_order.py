@@ -20,8 +20,9 @@ from h9s.api.workloads import pods
 from h9s.controllers.cluster import Cluster, stack_keys
 from h9s.controllers.controller import Watch, keys_of_old_and_new
 
-#: How long after the end of its grace period a pod is taken to have ended.
-_KILL_SECONDS = 5
+#: How long after its `deletionTimestamp` a pod is taken to have ended. Its grace period begins up to five
+#: seconds late, when it gets no more traffic, and the rest is for the kill.
+_KILL_SECONDS = 10
 
 
 def needed_until(

@@ -127,7 +127,19 @@ def _after_the_deletion(
     """Stop the pod within its grace period, and remove everything of it."""
     if _still_gets_traffic(pod, observed, sync_state, now):
         return PodActions(wake_at=sync_state.traffic_until)
-    return teardown(pod, observed, sync_state, now=now, grace=node_shutdown.remaining_grace(pod, sync_state))
+    return teardown(pod, observed, sync_state, now=now, grace=_grace_after_deletion(pod, sync_state))
+
+
+def _grace_after_deletion(pod: core_pb2.Pod, sync_state: PodSyncState) -> float:
+    """Return the deleted pod's grace period in seconds, counted from `sync_state.ending_since`.
+
+    Docker counts it from the stop signal, so a stack's pod gets back the time for which it still had traffic.
+    It does not in a shutdown, because the controllers then rely on the time at which the pod was deleted.
+    """
+    grace = node_shutdown.remaining_grace(pod, sync_state)
+    if grace == 0 or not stack_labels.is_like_docker(pod) or sync_state.shutdown_at is not None:
+        return grace
+    return grace + sync_state.seconds_with_traffic
 
 
 def _after_the_eviction(

@@ -199,6 +199,13 @@ class PodSyncState:
         """Return whether the pod has to end, but may still get traffic."""
         return self.traffic_until is not None and self.traffic_until > now
 
+    @property
+    def seconds_with_traffic(self) -> float:
+        """How long the pod has kept running for its traffic, although it had to end."""
+        if self.traffic_until is None or self.ending_since is None:
+            return 0.0
+        return self.traffic_until - self.ending_since
+
     def with_stop(self, container_id: str, stop: StopState) -> PodSyncState:
         """Return a copy with this state of stopping the container of that id."""
         return replace(self, stops=MappingProxyType({**self.stops, container_id: stop}))

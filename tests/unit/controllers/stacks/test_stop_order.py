@@ -36,7 +36,7 @@ DB = stopped(service("db"))
     ("web_pod", "until"),
     [
         (pod_of("web"), math.inf),
-        (pod_of("web", grace_ends=100), 105),
+        (pod_of("web", grace_ends=100), 110),
         (pod_of("web", phase="Succeeded"), -math.inf),
         (pod_of("other"), -math.inf),
     ],

@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from h9s._pb import core_pb2
+from h9s.api.stacks.stack_labels import LIKE_DOCKER
 from h9s.api.workloads.single_pods import WRITER_LABEL
 from h9s.kubelet.runtime.timestamps import timestamp
 from tests.builders.services import cluster_ip_service
@@ -96,6 +97,28 @@ class TestLeaving:
         world.clock.now += 5
         world.reconcile()
         world.clock.now += 5
+        world.reconcile()
+        assert not world.there.running
+        world.close()
+
+    @pytest.mark.parametrize("wait", [0.6, 5])
+    def test_a_pod_of_a_stack_has_its_whole_grace_period_after_the_stop_signal(self, wait):
+        pod = assigned_pod()
+        pod.metadata.annotations[LIKE_DOCKER] = "true"
+        world = NodeWithPod(pod)
+        world.run_until(lambda: bool(world.there.running))
+        world.withdrawals.led_to.add("uid-1")
+        world.runtime.stubborn = {"main"}
+        world.delete(grace=10)
+        world.reconcile()
+        world.clock.now += wait
+        world.withdrawals.led_to.clear()
+        world.reconcile()
+        assert was_told_to_stop(world)
+        world.clock.now += 9.9
+        world.reconcile()
+        assert world.there.running
+        world.clock.now += 0.2
         world.reconcile()
         assert not world.there.running
         world.close()
