@@ -181,15 +181,16 @@ async def test_saving_repairs_an_invalid_setting_and_keeps_its_destinations(conf
     assert (repaired.url, repaired.recipients) == ("http://127.0.0.1:1/hook", (old, new))
 
 
-async def test_saving_over_invalid_recipients_keeps_the_webhook_and_warns(config, run, tmp_path):
+async def test_saving_over_invalid_recipients_keeps_the_webhook_and_warns(config, howbectl, tmp_path):
     secret = table.Notifications("http://127.0.0.1:1/hook").as_object()
-    secret.data["recipients"] = b"s3cret\xff"
+    secret.data["recipients"] = b"s3cret" * 100_000
     (tmp_path / "urls").write_text(new := "ntfy://127.0.0.1:1/new?mode=private")
     async with following(config, tmp_path / "copy") as client:
         await client.create(secret)
-        said = await asyncio.to_thread(run, f"notify --recipient-file {tmp_path}/urls --save")
+        result = await asyncio.to_thread(howbectl, f"notify --recipient-file {tmp_path}/urls --save")
         repaired = saved.setting_in(await saved.read_secret(client))
         await client.delete(Secret, NAME, NAMESPACE)
     assert (repaired.url, repaired.recipients) == ("http://127.0.0.1:1/hook", (new,))
-    assert "the earlier setting was invalid" in said
-    assert "s3cret" not in said
+    assert result.exit_code == 0
+    assert "the earlier setting was invalid" in result.stderr
+    assert "s3cret" not in result.stdout + result.stderr
