@@ -11,11 +11,16 @@ import click
 import pytest
 from click.testing import _NamedTextIOWrapper
 
+from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.cluster_backups_pb2 import BackupTarget, BackupTargetSpec, ClusterBackup, ClusterBackupSpec
 from h9s._pb.config_pb2 import Secret
-from h9s._pb.core_pb2 import Node
+from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
+from h9s._pb.sync_pb2 import Sync, SyncSpec
+from h9s.api.scheduling import rebalancing
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
+from h9s.api.stacks.stopped_services import is_stopped
 from h9s.cli.commands import backup as backup_commands
 from h9s.cli.commands.backup import restore as restore_command
 from tests.builders.nodes import reported_node
@@ -219,3 +224,40 @@ def test_waiting_for_a_pod_to_go(cluster: FakeCluster, howbectl: Howbectl, monke
     result = howbectl(line)
     assert (result.exit_code, said in result.stderr) == (INTERRUPTED, True)
     assert cluster.stored(Node, "n1").spec.unschedulable == line.startswith("drain")
+
+
+def test_the_move_of_a_pod_goes_on(cluster: FakeCluster, howbectl: Howbectl):
+    pod = reported_pod("a")
+    pod.metadata.uid = "uid-a"
+    cluster.put(rebalancing.marked_to_move(pod))
+    cluster.while_watched(interrupt)
+    result = howbectl("rebalance")
+    assert result.exit_code == INTERRUPTED
+    assert "the move of pod/a in default goes on, but this command starts no other" in result.stderr
+    assert rebalancing.is_moving(cluster.stored(Pod, "a"))
+
+
+def test_the_run_of_a_sync_goes_on(cluster: FakeCluster, howbectl: Howbectl):
+    spec = SyncSpec(url="https://git.example.org/home.git", service_account="default:deployer")
+    cluster.put(Sync(metadata=ObjectMeta(name="home", generation=1), spec=spec))
+    cluster.while_watched(interrupt)
+    result = howbectl("sync now home")
+    assert result.exit_code == INTERRUPTED
+    assert "the run goes on: see `howbectl sync ls home`" in result.stderr
+    assert cluster.stored(Sync, "home").spec.HasField("request")
+
+
+@pytest.mark.parametrize("verb", ["stop", "rm"])
+def test_a_stack_that_is_ending_goes_on_ending(cluster: FakeCluster, howbectl: Howbectl, verb):
+    howbectl("stack deploy -d -c - shop", stdin="services: {web: {image: nginx}}")
+    pod = reported_pod("web-1")
+    pod.metadata.namespace = "shop"
+    pod.metadata.owner_references.add(kind="ReplicaSet", name="web", uid="web")
+    pod.metadata.labels.update({STACK_LABEL: "shop", SERVICE_LABEL: "web"})
+    cluster.put(pod)
+    cluster.while_watched(interrupt)
+    result = howbectl(f"stack {verb} shop --yes")
+    assert result.exit_code == INTERRUPTED
+    assert "what has begun goes on, and the rest is not done" in result.stderr
+    web = cluster.stored(Deployment, "web", "shop")
+    assert is_stopped(web) if verb == "stop" else web is None
