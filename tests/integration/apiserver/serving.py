@@ -90,7 +90,8 @@ def settings(network: network_pb2.ClusterNetwork | None = None, **timings: Any) 
         peer_address="127.0.0.1:0",
         metrics_address="",
         join_address="127.0.0.1:0",
-        replicas=(ReplicaSettings("r1", "10.0.0.1:7400", "10.0.0.1:7401", "10.0.0.1:7403"),),
+        # Nobody listens at these. They are on this machine, because a client may try what the server reports.
+        replicas=(ReplicaSettings("r1", "127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"),),
         pki=PkiSettings(nowhere, nowhere, nowhere, nowhere),
         timings=Timings(**timings),
         network=network or default_network(),

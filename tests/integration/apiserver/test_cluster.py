@@ -164,7 +164,7 @@ class TestJoining:
         async with api.channel() as channel:
             request = cluster_pb2.CreateJoinTokenRequest(**fields)
             response = await unary(cluster_pb2_grpc.ClusterStub(channel).CreateJoinToken(request))
-        assert list(response.join_addresses) == ["10.0.0.1:7403"]
+        assert list(response.join_addresses) == ["127.0.0.1:3"]
         return JoinToken.parse(response.token)
 
     async def join(self, api, token, name="n1", *, csr=None):
@@ -186,7 +186,7 @@ class TestJoining:
             assert token.ca.strip() == CA.certificate.strip()
             key, response = await self.join(api, token)
             assert pki.Identity.of_certificate(response.certificate_pem) == NODE_1
-            assert list(response.api_addresses) == ["10.0.0.1:7400"]
+            assert list(response.api_addresses) == ["127.0.0.1:1"]
             config = ClientConfig(
                 servers=(api.address,), ca=response.ca_pem, certificate=response.certificate_pem, key=key
             )

@@ -37,7 +37,7 @@ async def test_a_token_buys_a_certificate_of_the_nodes_own_which_is_kept(tmp_pat
         config = await join_as(cluster.join_address, token, tmp_path)
         assert pki.Identity.of_certificate(config.certificate) == pki.Identity("n7", pki.ROLE_NODE)
         assert config.ca == CA.certificate
-        assert config.servers == ("10.0.0.1:7400",)
+        assert config.servers == ("127.0.0.1:1",)
     path = config_path(tmp_path)
     assert path.stat().st_mode & 0o777 == 0o600
     assert ClientConfig.load(path) == config
