@@ -9,7 +9,7 @@ from h9s._pb import core_pb2
 from h9s.kubelet.containers import container_roles
 from h9s.kubelet.pods import readiness
 from h9s.kubelet.pods.actions import Waiting
-from h9s.kubelet.pods.next_actions import creating
+from h9s.kubelet.pods.running import creating
 from h9s.kubelet.pods.sync_state import PodSyncState
 from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod, State
 from h9s.kubelet.runtime.timestamps import timestamp

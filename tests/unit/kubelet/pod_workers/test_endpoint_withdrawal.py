@@ -123,6 +123,28 @@ class TestLeaving:
         assert not world.there.running
         world.close()
 
+    def test_in_a_shutdown_the_wait_counts_towards_the_grace_period_of_a_stack(self):
+        pod = assigned_pod()
+        pod.metadata.annotations[LIKE_DOCKER] = "true"
+        world = NodeWithPod(pod)
+        world.run_until(lambda: bool(world.there.running))
+        world.withdrawals.led_to.add("uid-1")
+        world.runtime.stubborn = {"main"}
+        world.worker.shut_down(world.clock.wall() + 60)
+        world.delete(grace=10)
+        world.reconcile()
+        world.clock.now += 4
+        world.withdrawals.led_to.clear()
+        world.reconcile()
+        assert was_told_to_stop(world)
+        world.clock.now += 5.9
+        world.reconcile()
+        assert world.there.running
+        world.clock.now += 0.2
+        world.reconcile()
+        assert not world.there.running
+        world.close()
+
 
 def delete(node: Node, name: str = "web", grace: int = 30) -> None:
     pod = node.pod(name)
