@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
+from typing import Any
 
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.coordination_pb2 import Lease
@@ -16,6 +17,7 @@ from h9s.api.cluster.notifications import (
     NOTIFIER,
     STATE_PREFIX,
     distinct,
+    recipient_problem,
     recipients_problem,
 )
 from h9s.client import election, operations
@@ -23,6 +25,7 @@ from h9s.client.client import Client
 from h9s.client.objects.updates import read_merge_write
 from h9s.errors import InvalidError, NotFoundError
 from h9s.notifier.destinations import Destination, WebhookDestination, destinations_of, id_of
+from h9s.settings.schema import Field
 from h9s.settings.table import Notifications
 
 
@@ -34,6 +37,9 @@ async def read_secret(client: Client) -> Secret | None:
 
 def setting_in(secret: Secret | None) -> Notifications:
     """Return the setting, which has no destination if there is no Secret. Raises InvalidError."""
+    if problem := problem_of(secret):
+        cure = f"set it again with `{Notifications.command}`"
+        raise InvalidError(f"the {Notifications.place} is invalid: {problem}; {cure}")
     return Notifications() if secret is None else Notifications.of(secret)
 
 
@@ -42,7 +48,7 @@ async def change(
 ) -> None:
     """Save what `edit` makes of the present setting, or remove the setting if no destination is left.
 
-    Of a stored setting that is invalid, only the valid destinations are kept, so that saving repairs it.
+    Of a stored setting that is invalid, only the valid parts are kept, so that saving repairs it.
     Raises H9sError.
     """
 
@@ -64,26 +70,38 @@ async def change(
 
 
 def _repaired(secret: Secret) -> Notifications:
-    """Return the setting. If it is invalid, return its valid destinations with the default options."""
-    if not problem_of(secret):
-        return Notifications.of(secret)
-    return Notifications(_only(secret, "webhook").url, recipients=_only(secret, "recipients").recipients)
+    """Return the setting without its invalid recipients. Other invalid entries get their defaults."""
+    values = {}
+    for field in Notifications.fields.values():
+        value = _entry(secret, field)
+        if field.attribute == "recipients":
+            values[field.attribute] = tuple(url for url in value if not recipient_problem(url))
+        elif not field.check(value):
+            values[field.attribute] = value
+    return Notifications(**values)
 
 
-def _only(secret: Secret, key: str) -> Notifications:
-    """Return a setting with just this entry of the Secret. It is empty if the entry is missing or invalid."""
+def _entry(secret: Secret, field: Field) -> Any:
+    """Return one value of the Secret, or its default if the entry is missing or cannot be read."""
+    if field.key not in secret.data:
+        return field.default
     try:
-        return Notifications.from_data({key: secret.data.get(key, b"")})
+        return Notifications.parse_entry(field, secret.data[field.key])
     except InvalidError:
-        return Notifications()
+        return field.default
 
 
 def problem_of(secret: Secret | None) -> str:
     """Return why the stored setting is invalid, or "" if it is valid or there is none."""
+    if secret is None:
+        return ""
     try:
-        setting_in(secret)
+        setting = Notifications.from_data(secret.data)
     except InvalidError as error:
         return error.message
+    for field in Notifications.fields.values():
+        if problem := field.check(setting[field]):
+            return f"the {field.name} {problem}"
     return ""
 
 

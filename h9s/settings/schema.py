@@ -176,16 +176,21 @@ class Group:
                 if field.default is None:
                     raise InvalidError(f"the key {key} is missing")
                 continue
-            if len(entry) > _MAX_VALUE_BYTES:
-                raise InvalidError(f"no value may be longer than {_MAX_VALUE_BYTES} bytes")
-            text = entry if isinstance(entry, str) else entry.decode(errors="replace")
-            try:
-                values[field.attribute] = field.type.parse(text if cls.place.immutable else text.strip())
-            except ValueError:
-                raise InvalidError(f"{key} must be {field.type.name}") from None
+            values[field.attribute] = cls.parse_entry(field, entry)
             if cls.place.immutable and (problem := field.check(values[field.attribute])):
                 raise InvalidError(f"the {key.replace('-', ' ')} {problem}")
         return cls(**values)
+
+    @classmethod
+    def parse_entry(cls, field: Field, entry: bytes | str) -> Any:
+        """Return the value of one stored entry. Raises InvalidError, which never quotes the value."""
+        if len(entry) > _MAX_VALUE_BYTES:
+            raise InvalidError(f"no value may be longer than {_MAX_VALUE_BYTES} bytes")
+        text = entry if isinstance(entry, str) else entry.decode(errors="replace")
+        try:
+            return field.type.parse(text if cls.place.immutable else text.strip())
+        except ValueError:
+            raise InvalidError(f"{field.key} must be {field.type.name}") from None
 
     def data(self) -> dict[str, bytes]:
         """Return the entries that store these values."""

@@ -181,16 +181,33 @@ async def test_saving_repairs_an_invalid_setting_and_keeps_its_destinations(conf
     assert (repaired.url, repaired.recipients) == ("http://127.0.0.1:1/hook", (old, new))
 
 
-async def test_saving_over_invalid_recipients_keeps_the_webhook_and_warns(config, howbectl, tmp_path):
-    secret = table.Notifications("http://127.0.0.1:1/hook").as_object()
-    secret.data["recipients"] = b"s3cret" * 100_000
+HOOK, OLD = "http://127.0.0.1:1/hook", "ntfy://127.0.0.1:1/old?mode=private"
+
+
+@pytest.mark.parametrize(
+    ("key", "stored", "webhook", "kept"),
+    [
+        ("recipients", b"s3cret" * 100_000, HOOK, ()),
+        ("recipients", b"s3cret\xff", HOOK, ()),
+        ("recipients", f"{OLD} tgram:/s3cret/1".encode(), HOOK, (OLD,)),
+        ("webhook", b"htp://s3cret", "", (OLD,)),
+        ("after", b"s3cret", HOOK, (OLD,)),
+    ],
+    ids=["too long", "no text", "one bad recipient", "bad webhook", "bad duration"],
+)
+async def test_saving_over_an_invalid_entry_keeps_the_rest_and_warns(
+    config, howbectl, tmp_path, key, stored, webhook, kept
+):
+    secret = table.Notifications(HOOK, cluster="lab", recipients=(OLD,)).as_object()
+    secret.data[key] = stored
     (tmp_path / "urls").write_text(new := "ntfy://127.0.0.1:1/new?mode=private")
     async with following(config, tmp_path / "copy") as client:
         await client.create(secret)
         result = await asyncio.to_thread(howbectl, f"notify --recipient-file {tmp_path}/urls --save")
         repaired = saved.setting_in(await saved.read_secret(client))
         await client.delete(Secret, NAME, NAMESPACE)
-    assert (repaired.url, repaired.recipients) == ("http://127.0.0.1:1/hook", (new,))
+    assert (repaired.url, repaired.recipients, repaired.cluster) == (webhook, (*kept, new), "lab")
+    assert "set it again" not in result.stderr
     assert result.exit_code == 0
     assert "the earlier setting was invalid" in result.stderr
     assert "s3cret" not in result.stdout + result.stderr

@@ -32,7 +32,7 @@ async def save(client: Client, edit: Callable[[Notifications], Notifications]) -
     problem = saved.problem_of(await saved.read_secret(client))
     await saved.change(client, edit)
     if problem:
-        print_warning(f"the earlier setting was invalid, so only its valid destinations were kept: {problem}")
+        print_warning(f"the earlier setting was invalid, so only its valid parts were kept: {problem}")
     secret = await saved.read_secret(client)
     if secret is None:
         click.echo(_REMOVED)
@@ -71,7 +71,7 @@ async def remove_recipient(client: Client, id_: str) -> None:
 async def _describe(client: Client, secret: Secret, *, polls_left: int) -> None:
     """Print the setting and the servers that use it. Waits for all servers, for at most `polls_left`
     intervals."""
-    setting = Notifications.of(secret)
+    setting = saved.setting_in(secret)
     destinations = destinations_of(setting)
     options = f"--name {setting.cluster}, --after {human_duration(setting.after)}"
     click.echo(printable(f"saved: messages go to {', '.join(it.label for it in destinations)} ({options})"))
