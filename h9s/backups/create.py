@@ -3,7 +3,8 @@
 1. Take the cluster's objects and keys at one revision.
 2. Decide from these which volumes and images to take (`inventory`).
 3. Have the nodes upload them, all nodes at once, and one group of parts at a time on each.
-4. Store the objects, the keys and the description. This comes last, so the target lists no unfinished backup.
+4. If a replicated volume was missed because it has failed over, do these steps once more.
+5. Store the objects, the keys and the description. This comes last, so the target lists no unfinished backup.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from h9s.api.backups import backups
 from h9s.api.images.loaded_images import size_text
 from h9s.api.kinds import ALL_KINDS_LEVEL
 from h9s.backups import records
+from h9s.backups.failover import await_failover
 from h9s.backups.inventory import Group, Inventory, has_hooks
 from h9s.backups.state import (
     ARCHIVE,
@@ -111,17 +113,10 @@ class Creation:
         status = self._backup.status
         status.repository = backups.volumes_repository(self._target.record)
         repository = await self._target.for_nodes(status.repository, may_create=True)
-        state = await take_state(self._client, self._apiserver_config)
-        status.revision, status.objects = state.summary.header.revision, state.summary.objects
-        inventory = await asyncio.to_thread(Inventory, state)
-        self._parts = inventory.parts
-
-        async def upload_all_of(node: str) -> None:
-            for number, group in enumerate(inventory.groups):
-                if group.parts[0].node_name == node:
-                    await self._upload(number, group, repository)
-
-        await gather_bounded(map(upload_all_of, {group.parts[0].node_name for group in inventory.groups}))
+        state, inventory = await self._take_and_upload(repository)
+        if await await_failover(self._client, [part for part in inventory.parts if not part.snapshot]):
+            status.warnings.append("it was begun again, because a replicated volume moved to another node")
+            state, inventory = await self._take_and_upload(repository)
         status.parts.extend(inventory.parts)
         status.not_covered[:] = records.at_most(inventory.not_covered)
         status.warnings[:] = records.at_most(list(dict.fromkeys((*status.warnings, *inventory.warnings))))
@@ -134,6 +129,22 @@ class Creation:
         status.phase = backups.PARTIAL if missing else backups.COMPLETE
         status.message = "; ".join(records.at_most(missing, 3))
         status.snapshot = await self._store(state)
+
+    async def _take_and_upload(self, repository: Repository) -> tuple[SavedState, Inventory]:
+        """Take the cluster's present state, and have the nodes upload its volumes and images."""
+        status = self._backup.status
+        state = await take_state(self._client, self._apiserver_config)
+        status.revision, status.objects = state.summary.header.revision, state.summary.objects
+        inventory = await asyncio.to_thread(Inventory, state)
+        self._parts, self._bytes_read = inventory.parts, {}
+
+        async def upload_all_of(node: str) -> None:
+            for number, group in enumerate(inventory.groups):
+                if group.parts[0].node_name == node:
+                    await self._upload(number, group, repository)
+
+        await gather_bounded(map(upload_all_of, {group.parts[0].node_name for group in inventory.groups}))
+        return state, inventory
 
     async def _upload(self, number: int, group: Group, repository: Repository) -> None:
         """Have the group's node upload its parts, and write the outcome into each part. A failed job is not

@@ -25,6 +25,7 @@ _PUBLISHED_PORT = 8080
 #: Through the Ingress: one pod with a volume, one pod, and two pods. The last is `solo` without the Ingress.
 WEB, SOLO, PAIR = Site("web.test", 80), Site("solo.test", 80), Site("pair.test", 80)
 PUBLISHED = Site("port.test", _PUBLISHED_PORT)
+_CONTROLLERS_LEASE = "howbe-controller-manager"
 #: The services that have one pod.
 _SINGLE = ("db", "web", "solo")
 _POD_COUNT = len(_SINGLE) + 2
@@ -133,7 +134,11 @@ class Shop:
 
     def controllers(self) -> str:
         """Return the machine whose controller manager is active."""
-        line = "get lease -n h9s-system howbe-controller-manager -o jsonpath={.spec.holderIdentity}"
+        return self.holder(_CONTROLLERS_LEASE)
+
+    def holder(self, lease: str) -> str:
+        """Return the machine that holds this Lease of h9s, or "" if none does."""
+        line = f"get lease -n h9s-system {lease} --ignore-not-found -o jsonpath={{.spec.holderIdentity}}"
         return self.cluster.howbectl(*line.split()).partition(".")[0]
 
     # -- putting them somewhere
@@ -162,14 +167,18 @@ class Shop:
 
     def move_controllers(self, *wanted: str) -> None:
         """Restart h9s where the controller manager is active, until that is on one of these machines."""
+        self.move_lease(_CONTROLLERS_LEASE, *wanted)
+
+    def move_lease(self, lease: str, *wanted: str) -> None:
+        """Restart h9s on the machine that holds this Lease, until one of these machines does."""
 
         def is_there() -> bool:
-            holder = self.controllers()
+            holder = self.holder(lease)
             if holder and holder not in wanted:
                 self._restart(holder)
             return holder in wanted
 
-        self.until(f"the controllers on {' or '.join(wanted)}", is_there)
+        self.until(f"the Lease {lease} on {' or '.join(wanted)}", is_there)
 
     # -- waiting
 

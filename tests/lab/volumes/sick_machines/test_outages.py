@@ -10,6 +10,7 @@ import pytest
 
 from cluster.lab.bare.sick_machines import events, faults
 from cluster.lab.bare.sick_machines.visitors import OK
+from h9s.api.backups.backups import LEASE
 from h9s.api.volumes import replication
 from tests.lab.volumes.sick_machines import support
 from tests.lab.volumes.sick_machines.support import await_words, follow_advice
@@ -49,14 +50,17 @@ def test_a_deploy_outlives_a_power_cut(shop):
 
 
 @pytest.mark.usefixtures("rest_target")
-def test_a_backup_outlives_a_power_cut(shop):
+@pytest.mark.parametrize("coordinator", ["lost", "elsewhere"])
+def test_a_backup_outlives_a_power_cut(shop, coordinator):
     places = shop.gather()
+    shop.move_lease(LEASE, *([places.primary] if coordinator == "lost" else [places.second, places.third]))
 
     def backups():
-        return json.loads(shop.howbectl("get clusterbackups -o json"))["items"]
+        listed = json.loads(shop.howbectl("get clusterbackups -o json"))["items"]
+        return [each for each in listed if each["metadata"]["name"] == coordinator]
 
     with ThreadPoolExecutor(1) as thread:
-        backup = thread.submit(shop.howbectl, "backup create interrupted")
+        backup = thread.submit(shop.howbectl, f"backup create {coordinator}")
         shop.until("the backup to begin", lambda: any(each.get("status") for each in backups()))
         with faults.without_power(shop.cluster, places.primary):
             backup.result()
