@@ -47,6 +47,8 @@ def take_token(dialog: Locator) -> tuple[str, str]:
     address = dialog.get_by_label("Address", exact=True).input_value()
     check_accessibility(dialog.page)
     dialog.get_by_label("Token", exact=True).press("Escape")
+    dialog.get_by_role("heading").click()
+    dialog.page.keyboard.press("Escape")
     click(dialog, "Done")
     expect(dialog).to_have_count(0)
     return token, address

@@ -69,5 +69,8 @@ def recipient_label(url: str) -> str:
         return " ".join(("e-mail", *(f"to {to}" for to in query.get("to", ()))))
     # A URL for ntfy has a host only in this mode. Otherwise it may begin with the topic.
     if scheme in ("ntfy", "ntfys") and query.get("mode") == ["private"]:
-        return f"ntfy at {re.split('[/?]', rest)[0].rpartition('@')[2]}"
+        authority = re.split("[/?]", rest)[0]
+        # With a slash in the password, what looks like the host is the beginning of the credentials.
+        if "@" not in rest.removeprefix(authority):
+            return f"ntfy at {authority.rpartition('@')[2]}"
     return _SERVICE_NAMES.get(scheme, scheme)

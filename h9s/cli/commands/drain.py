@@ -126,15 +126,20 @@ def drain_command(
         raise CommandError("nothing was changed")
 
     async def work(client: Client) -> None:
-        for name in names:
-            consequence = (
-                f"the drain stops, but {name} stays cordoned: run this command again to finish it,"
-                f" or `howbectl uncordon {name}` to undo it"
-            )
-            with if_interrupted("nothing was changed" if draining.dry_run else consequence):
+        for count, name in enumerate(names, 1):
+            with if_interrupted("nothing was changed" if draining.dry_run else _left_cordoned(names[:count])):
                 await _drain(client, session, name, wanted, draining)
 
     session.run(work)
+
+
+def _left_cordoned(names: list[str]) -> str:
+    """Return what to say if the drain is interrupted after it has cordoned these nodes."""
+    stay = "stays" if len(names) == 1 else "stay"
+    return (
+        f"the drain stops, but {', '.join(names)} {stay} cordoned: run this command again to finish it,"
+        f" or `howbectl uncordon {' '.join(names)}` to undo it"
+    )
 
 
 async def _node_names(client: Client, nodes: tuple[str, ...], selector: str) -> list[str]:

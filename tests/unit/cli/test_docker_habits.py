@@ -7,6 +7,7 @@ import pytest
 from h9s._pb.apps_pb2 import Deployment, StatefulSet
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.meta_pb2 import ObjectMeta
+from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from tests.builders.pods import reported_pod
 from tests.builders.volumes import bound_claim
@@ -49,3 +50,10 @@ def test_removing_a_claim_as_a_snapshot_names_the_command_for_claims(cluster, ho
     cluster.put(bound_claim("data", "local-path"))
     assert "not a snapshot: `howbectl delete pvc data -n default`" in howbectl(f"volume rm {name}").stderr
     assert cluster.stored(PersistentVolumeClaim, "data") is not None
+
+
+def test_the_name_of_a_claim_keeps_no_snapshot_from_being_removed(cluster, howbectl):
+    cluster.put(bound_claim("data", "local-path"))
+    cluster.put(ClaimSnapshot(metadata=ObjectMeta(name="monday", namespace="default")))
+    assert howbectl("volume rm monday data").exit_code == 1
+    assert cluster.stored(ClaimSnapshot, "monday") is None

@@ -111,6 +111,19 @@ def test_a_failure_keeps_its_words_but_for_those_that_may_be_a_credential(url, s
     assert Recipient(url)._without_credentials("user at smtp.mail.test: s3cret") == shown
 
 
+@pytest.mark.parametrize(
+    ("url", "label"),
+    [
+        ("ntfy://user:s3cret@host/topic?mode=private", "ntfy at host"),
+        ("ntfy://user:s3/cret@host/topic?mode=private", "ntfy"),
+        ("ntfy://user:s3?cret@host/topic?a=b&mode=private", "ntfy"),
+        ("ntfys://topic", "ntfy"),
+    ],
+)
+def test_a_label_shows_no_credential(url, label):
+    assert Recipient(url).label == label
+
+
 async def test_an_e_mail_goes_through_the_given_server_with_any_password():
     with mail_server(MAIL["user"], PASSWORD) as server:
         recipient = Recipient(

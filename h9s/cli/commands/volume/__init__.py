@@ -487,18 +487,26 @@ def remove(ctx: click.Context, names: tuple[str, ...]) -> None:
     session = ctx.ensure_object(Session)
     seen = session.run(lambda client: views.read_snapshots(client, session.namespace))
     only_groups = {it.metadata.name for it in seen.groups} - {it.metadata.name for it in seen.snapshots}
-    claims = session.run(lambda client: list_if_visible(client, PersistentVolumeClaim, session.namespace))
-    only_claims = {it.metadata.name for it in claims} - {it.metadata.name for it in seen.snapshots}
     references = []
     for name in names:
         if name.startswith(_GROUP) or name in only_groups:
             references.append(f"{_GROUPS}/{name.removeprefix(_GROUP)}")
-        elif _claim_name(name) in only_claims:
-            delete_claim = f"howbectl delete pvc {_claim_name(name)} -n {session.namespace}"
-            raise UsageError(f"{name} is a claim, not a snapshot: `{delete_claim}` deletes it, with its data")
         else:
             references.append(f"{_RESOURCE}/{name.removeprefix('snapshot/')}")
-    _invoke(ctx, delete.delete_command, references)
+    try:
+        _invoke(ctx, delete.delete_command, references)
+    except (click.exceptions.Exit, UsageError):
+        known = {it.metadata.name for it in (*seen.snapshots, *seen.groups)}
+        _warn_of_claims(session, [name for name in names if name not in known])
+        raise
+
+
+def _warn_of_claims(session: Session, names: list[str]) -> None:
+    """Say which of these names are claims, because `docker volume rm` takes those."""
+    claims = session.run(lambda client: list_if_visible(client, PersistentVolumeClaim, session.namespace))
+    for name in sorted({it.metadata.name for it in claims} & set(map(_claim_name, names))):
+        delete_claim = f"howbectl delete pvc {name} -n {session.namespace}"
+        print_warning(f"{name} is a claim, not a snapshot: `{delete_claim}` deletes it, with its data")
 
 
 def _invoke(ctx: click.Context, command: click.Command, arguments: list[str]) -> None:

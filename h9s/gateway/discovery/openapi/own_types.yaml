@@ -141,7 +141,7 @@ BackupRemoval:
 
 Recipient:
   metadata: [meta.ObjectMeta, "Its name is the recipient's id."]
-  label: [string, "Its service, with an e-mail's address, or the host of ntfy or of the webhook."]
+  label: [string, "Its service, with an e-mail's address, or the host of the webhook or of ntfy in private mode."]
   webhook: [bool, "Whether it is the webhook, which gets JSON."]
   senders: ["[]string", "The servers that follow the present setting."]
   failure: [string, "Why messages are waiting for it. Empty if none are."]

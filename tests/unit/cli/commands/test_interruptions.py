@@ -209,7 +209,11 @@ def test_work_on_a_replicated_volume_goes_on(cluster, howbectl, record, ready, l
 
 @pytest.mark.parametrize(
     ("line", "said"),
-    [("delete pod a", "the deletion goes on"), ("drain n1 --force", "n1 stays cordoned")],
+    [
+        ("delete pod a", "the deletion goes on"),
+        ("drain n1 --force", "n1 stays cordoned"),
+        ("drain n0 n1 n2 --force", "`howbectl uncordon n0 n1` to undo it"),
+    ],
 )
 def test_waiting_for_a_pod_to_go(cluster: FakeCluster, howbectl: Howbectl, monkeypatch, line, said):
     async def interrupted_wait(*_: object, **__: object) -> None:
@@ -217,7 +221,8 @@ def test_waiting_for_a_pod_to_go(cluster: FakeCluster, howbectl: Howbectl, monke
         await asyncio.Event().wait()
 
     monkeypatch.setattr(f"h9s.cli.commands.{line.split()[0]}.wait_until_deleted", interrupted_wait)
-    cluster.put(reported_node("n1"))
+    for name in ("n0", "n1", "n2"):
+        cluster.put(reported_node(name))
     pod = reported_pod("a")
     pod.spec.node_name = "n1"
     cluster.put(pod)

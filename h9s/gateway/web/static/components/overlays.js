@@ -15,12 +15,13 @@ const layers = perSession(() => ({ dialog: null, toasts: new Set() }));
 let serial = 0;
 
 /**
- * Show a component in a modal dialog. It gets `props` and `close`. Escape closes it, and the focus returns.
+ * Show a component in a modal dialog. It gets `props` and `close`. Escape closes it, unless it `ignoresEscape`, and
+ * the focus returns.
  * @param {string} label
  * @param {Component} component
  */
-export function openDialog(label, component, props = {}) {
-  layers().dialog = { key: ++serial, label, component, props };
+export function openDialog(label, component, props = {}, { ignoresEscape = false } = {}) {
+  layers().dialog = { key: ++serial, label, component, props, ignoresEscape };
   redraw();
 }
 
@@ -110,11 +111,14 @@ export function overlays() {
   const onclose = () => {
     if (layers().dialog === shown) layers().dialog = null;
   };
+  const onkeydown = (event) => {
+    if (event.key === "Escape" && shown.ignoresEscape) event.preventDefault();
+  };
   return [
     shown &&
       h(
         "dialog",
-        { key: shown.key, "aria-label": shown.label, ref: (element) => element.showModal(), onclose },
+        { key: shown.key, "aria-label": shown.label, ref: (element) => element.showModal(), onclose, onkeydown },
         h(shown.component, { ...shown.props, close: closeDialog }),
       ),
     h(

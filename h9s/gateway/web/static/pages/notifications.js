@@ -29,7 +29,9 @@ const POLL_MS = 3000;
 function stateOf({ failure, senders }) {
   if (failure) return [status({ level: "error", label: "Messages are waiting" }), h("p", null, text(failure))];
   if (senders.length) return status({ level: "ok", label: "On" });
-  const detail = "This takes a few seconds. Until a server has started to use the setting, no message is sent.";
+  const detail =
+    "Until a server uses the setting, no message is sent. If that takes more than a few seconds, the servers " +
+    "are down or have an older version: check them on the page Nodes.";
   return [status({ level: "busy", label: "Starting" }), h("p", { class: "muted" }, detail)];
 }
 

@@ -46,7 +46,8 @@ export const bullets = (lines) =>
  */
 export function showToken(name, issued, path) {
   const address = `${location.origin}${location.pathname}#${path}`;
-  openDialog(`Token of ${name}`, TokenDialog, { name, address, ...issued });
+  // Escape is pressed by habit, and the token would be gone.
+  openDialog(`Token of ${name}`, TokenDialog, { name, address, ...issued }, { ignoresEscape: true });
 }
 
 function TokenDialog({ name, address, token, expirationTimestamp, close }) {
@@ -54,8 +55,7 @@ function TokenDialog({ name, address, token, expirationTimestamp, close }) {
   return () =>
     h(
       "div",
-      // Escape is pressed by habit, and the token would be gone.
-      { class: "stack dialog-body", onkeydown: (event) => event.key === "Escape" && event.preventDefault() },
+      { class: "stack dialog-body" },
       h("h2", null, text(`Token of ${name}`)),
       notice("warning", "Copy the token now. It is not stored, and cannot be shown again."),
       h(Copyable, { label: "Token", value: token }),
