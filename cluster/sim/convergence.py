@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from h9s.raft.members.configuration import Configuration, Member
 from h9s.raft.replicated_store import ReplicatedStore
 
 
@@ -31,7 +32,17 @@ class Convergence:
         leaders = self.ready_leaders()
         if len(leaders) != 1:
             return sorted(self._names)
-        return [member.id for member in self._stores[leaders[0]].membership.effective.members]
+        return [member.id for member in self._with_a_machine(self._stores[leaders[0]].membership.effective)]
+
+    def _with_a_machine(self, configuration: Configuration) -> list[Member]:
+        """The members, except for a name that was added again before its removed replica had stopped.
+
+        That replica has to stop all the same, and the name then waits for a new disk, which nobody brings.
+        """
+        stopped = {former.id for former in configuration.retired} - set(self._names)
+        return [
+            each for each in configuration.members if each.voter or each.incarnation or each.id not in stopped
+        ]
 
     def is_retired(self, name: str) -> bool:
         """Whether a committed configuration has removed the replica."""
@@ -71,7 +82,7 @@ class Convergence:
         configuration = self._stores[leaders[0]].membership.effective
         if self._unsettled(leaders[0]) or not configuration.get(name):
             return False
-        if any(self._stores[m.id].membership.effective != configuration for m in configuration.members):
+        if any(self._stores[member].membership.effective != configuration for member in self.members()):
             return False
         others = set(configuration.voters) - {name}
         return 2 * len(others) > len(configuration.voters)
@@ -105,7 +116,7 @@ class Convergence:
         membership = store.membership
         if membership.index > store.node.core.commit_index:
             return f"the configuration {membership.index} is not committed"
-        for member in membership.effective.members:
+        for member in self._with_a_machine(membership.effective):
             if member.promote:
                 return f"{member.id} has not caught up"
             if member.id not in self._stores:

@@ -18,3 +18,9 @@ def test_all_invariants_hold(seeds: range) -> None:
     for seed in seeds:
         result = run_seed(seed)
         assert not result.failures, report(result)
+
+
+def test_a_removed_replica_stops_although_its_name_was_added_again() -> None:
+    result = run_seed(830179)
+    assert any("r6 was removed, and stops" in line for line in result.trace)
+    assert not result.failures, report(result)

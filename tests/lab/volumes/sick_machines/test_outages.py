@@ -63,7 +63,7 @@ def test_a_backup_outlives_a_power_cut(shop, coordinator):
         backup = thread.submit(shop.howbectl, f"backup create {coordinator}")
         shop.until("the backup to begin", lambda: any(each.get("status") for each in backups()))
         with faults.without_power(shop.cluster, places.primary):
-            backup.result()
+            print(backup.result())
     assert [each["status"]["phase"] for each in backups()] == ["Complete"]
 
 
