@@ -71,7 +71,7 @@ async def change(
 
 def _repaired(secret: Secret) -> Notifications:
     """Return the setting without its invalid recipients. Other invalid entries get their defaults."""
-    values = {}
+    values: dict[str, Any] = {}
     for field in Notifications.fields.values():
         value = _entry(secret, field)
         if field.attribute == "recipients":

@@ -496,7 +496,7 @@ def remove(ctx: click.Context, names: tuple[str, ...]) -> None:
     try:
         _invoke(ctx, delete.delete_command, references)
     except (click.exceptions.Exit, UsageError):
-        known = {it.metadata.name for it in (*seen.snapshots, *seen.groups)}
+        known = {it.metadata.name for it in seen.snapshots} | only_groups
         _warn_of_claims(session, [name for name in names if name not in known])
         raise
 
