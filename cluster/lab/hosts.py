@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -134,9 +133,6 @@ class Hosts(ABC):
             machine.kill()
         for machine in machines:
             machine.stop()
-        # gRPC keeps connecting a closed channel as long as one of its calls exists, as in an old traceback.
-        # Without the link, those connections would take this machine's default route.
-        gc.collect()
         links.disconnect_this_machine(self.topology)
         remove_control_groups(self.topology.cgroup)
 

@@ -128,7 +128,11 @@ def connect_this_machine(topology: Topology, switch: Machine) -> None:
 
 
 def disconnect_this_machine(topology: Topology) -> None:
-    """Remove the link of this machine, if there is one."""
+    """Remove the link of this machine, if there is one. The laboratory's subnets are then unreachable."""
+    # A client may still try to connect: gRPC does so even for a closed channel, as long as one of its calls
+    # exists. That must not take the default route. The routes of a link come first, as their metric is 0.
+    for subnet in (topology.near_subnet, topology.far_subnet):
+        run_here(["ip", "route", "replace", "unreachable", subnet, "metric", "1"])
     with contextlib.suppress(MachineError):
         run_here(["ip", "link", "delete", topology.host_link])
 

@@ -116,6 +116,11 @@ class Topology:
         return f"{self._subnet(far=False)}.240"
 
     @property
+    def near_subnet(self) -> str:
+        """The subnet at the switch."""
+        return f"{self._subnet(far=False)}.0/{_PREFIX_LENGTH}"
+
+    @property
     def far_subnet(self) -> str:
         """The subnet behind the router."""
         return f"{self._subnet(far=True)}.0/{_PREFIX_LENGTH}"

@@ -148,3 +148,7 @@ def test_what_a_killed_owner_leaves_is_removed():
     assert marked_processes(layout.state_dir) == []
     assert not layout.state_dir.exists()
     assert not link.exists()
+    # Asking for a route sends nothing. With only a default route, the kernel would name that one.
+    for subnet in (2 * number, 2 * number + 1):
+        asked = subprocess.run(["ip", "route", "get", f"198.18.{subnet}.11"], capture_output=True, text=True)
+        assert "No route to host" in asked.stderr
