@@ -27,7 +27,7 @@ from h9s.api.backups import backups
 from h9s.api.images.loaded_images import size_text
 from h9s.api.kinds import ALL_KINDS_LEVEL
 from h9s.backups import records
-from h9s.backups.failover import await_failover
+from h9s.backups.failover import await_failover, uploaded
 from h9s.backups.inventory import Group, Inventory, has_hooks
 from h9s.backups.state import (
     ARCHIVE,
@@ -116,7 +116,15 @@ class Creation:
         state, inventory = await self._take_and_upload(repository)
         if await await_failover(self._client, [part for part in inventory.parts if not part.snapshot]):
             status.warnings.append("it was begun again, because a replicated volume moved to another node")
-            state, inventory = await self._take_and_upload(repository)
+            later_state, later = await self._take_and_upload(repository)
+            # What the lost node had already uploaded may be the last copy of a local volume.
+            if uploaded(later.parts) >= uploaded(inventory.parts):
+                state, inventory = later_state, later
+            else:
+                status.warnings.append(
+                    "the first try was kept, because the second one lacked some of its data"
+                )
+        status.revision, status.objects = state.summary.header.revision, state.summary.objects
         status.parts.extend(inventory.parts)
         status.not_covered[:] = records.at_most(inventory.not_covered)
         status.warnings[:] = records.at_most(list(dict.fromkeys((*status.warnings, *inventory.warnings))))
@@ -132,9 +140,7 @@ class Creation:
 
     async def _take_and_upload(self, repository: Repository) -> tuple[SavedState, Inventory]:
         """Take the cluster's present state, and have the nodes upload its volumes and images."""
-        status = self._backup.status
         state = await take_state(self._client, self._apiserver_config)
-        status.revision, status.objects = state.summary.header.revision, state.summary.objects
         inventory = await asyncio.to_thread(Inventory, state)
         self._parts, self._bytes_read = inventory.parts, {}
 

@@ -29,6 +29,11 @@ async def await_failover(client: Client, missed: Sequence[BackupPart]) -> bool:
         await asyncio.sleep(_INTERVAL_SECONDS)
 
 
+def uploaded(parts: Sequence[BackupPart]) -> set[tuple[str, str]]:
+    """Return the namespace and name of each part that has reached the target."""
+    return {(part.namespace, part.name) for part in parts if part.snapshot}
+
+
 async def _works_elsewhere(client: Client, part: BackupPart) -> bool:
     volume, _ = await client.look_up(PersistentVolume, part.volume_name)
     record, _ = await client.look_up(ReplicatedVolume, part.volume_name)

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from h9s._pb.cluster_backups_pb2 import BackupPart
+from h9s._pb.cluster_backups_pb2 import BackupPart, BackupTarget, ClusterBackup
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolume
 from h9s.api.volumes.replication import DEGRADED, REPLICATED, UNAVAILABLE
 from h9s.api.volumes.storage import HOSTNAME_LABEL
+from h9s.backups.create import Creation
 from h9s.backups.failover import FAILOVER_SECONDS, await_failover
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_client, virtual
@@ -60,3 +63,25 @@ async def test_nothing_else_is_waited_for(names):
     api = FakeApi()
     place(api, "db", "n2", DEGRADED)
     assert not await asyncio.wait_for(await_failover(new_client(api), missed(*names)), 1)
+
+
+def one_try(revision: int, **snapshots: str) -> tuple[Mock, Mock]:
+    state = Mock()
+    state.summary.header.revision, state.summary.objects = revision, 1
+    parts = [BackupPart(name=name, snapshot=snapshot) for name, snapshot in snapshots.items()]
+    return state, Mock(parts=parts, not_covered=[], warnings=[])
+
+
+@pytest.mark.parametrize(
+    ("local_again", "kept"), [("l2", (2, "Complete", ["d2", "l2"])), ("", (1, "Partial", ["", "l1"]))]
+)
+async def test_a_second_try_never_costs_what_the_first_one_has_uploaded(monkeypatch, local_again, kept):
+    tries = [one_try(1, db="", local="l1"), one_try(2, db="d2", local=local_again)]
+    monkeypatch.setattr("h9s.backups.create.await_failover", AsyncMock(return_value=True))
+    monkeypatch.setattr(Creation, "_take_and_upload", AsyncMock(side_effect=tries))
+    monkeypatch.setattr(Creation, "_store", store := AsyncMock(return_value="stored"))
+    creation = Creation(AsyncMock(record=BackupTarget()), ClusterBackup(), Path())
+    await creation._make()
+    status = creation._backup.status
+    assert (status.revision, status.phase, [part.snapshot for part in status.parts]) == kept
+    store.assert_awaited_once_with(tries[status.revision - 1][0])
